@@ -18,11 +18,11 @@ pub(crate) struct Clock {
 impl Clock {
     /// Starts at the moment the server rendered the page.
     pub(crate) fn provide() -> Self {
-        let rendered = SharedValue::new(server_now).into_inner();
-        let clock = Self { now: RwSignal::new(rendered), offset: RwSignal::new(None) };
+        let rendered_at = SharedValue::new(server_now).into_inner();
+        let clock = Self { now: RwSignal::new(rendered_at), offset: RwSignal::new(None) };
         provide_context(clock);
         Effect::new(move |_| {
-            clock.learn(rendered);
+            clock.sync(rendered_at);
             set_interval(move || clock.tick(), Duration::from_secs(1));
         });
         clock
@@ -40,11 +40,11 @@ impl Clock {
 
     /// A message that the console wrote at `at` has just arrived: its clock is at least there. Transport only makes
     /// the difference smaller, so the greatest one seen is the best.
-    pub(crate) fn learn(self, at: Timestamp) {
-        let seen = at.0 - browser_now();
-        let known = self.offset.get_untracked();
-        if known.is_none_or(|known| seen > known) {
-            self.offset.set(Some(seen));
+    pub(crate) fn sync(self, at: Timestamp) {
+        let observed = at.0 - browser_now();
+        let current = self.offset.get_untracked();
+        if current.is_none_or(|current| observed > current) {
+            self.offset.set(Some(observed));
             self.tick();
         }
     }
@@ -59,14 +59,14 @@ impl Clock {
 }
 
 /// Lets some time pass, in the browser.
-pub(crate) async fn pause(time: Duration) {
-    let passed = js_sys::Promise::new(&mut |resolve, _| {
+pub(crate) async fn sleep(time: Duration) {
+    let timer = js_sys::Promise::new(&mut |resolve, _| {
         let resolve = move || {
             let _ = resolve.call0(&JsValue::UNDEFINED);
         };
         set_timeout(resolve, time);
     });
-    let _ = JsFuture::from(passed).await;
+    let _ = JsFuture::from(timer).await;
 }
 
 /// Milliseconds by the browser's own clock, to tell how long something took.

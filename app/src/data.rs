@@ -1,7 +1,7 @@
 //! A page's data: asked for on the server, carried in the HTML, read again in the browser. Invariant: there is one
 //! kind of resource whatever it holds (`Payload`), because leptos compiles its whole machinery anew for each type.
 
-use crate::{error::AppError, json, rpc::unreadable};
+use crate::{error::AppError, json, rpc::decode_error};
 use leptos::{prelude::*, tachys::view::any_view::IntoAny};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 use std::{any::Any, future::Future, marker::PhantomData, pin::Pin, sync::Arc};
@@ -30,7 +30,7 @@ impl Payload {
     fn get<T: DeserializeOwned + Clone + 'static>(&self) -> Option<T> {
         match self {
             Self::Value { value, .. } => value.downcast_ref::<T>().cloned(),
-            Self::Text(text) => json::value(text).and_then(json::read),
+            Self::Text(text) => json::parse(text).and_then(json::from_value),
         }
     }
 }
@@ -61,45 +61,45 @@ impl<'de> Deserialize<'de> for Payload {
     }
 }
 
-type Held = Result<Payload, AppError>;
-type Asking = Pin<Box<dyn Future<Output = Held> + Send>>;
+type PayloadResult = Result<Payload, AppError>;
+type FetchFuture = Pin<Box<dyn Future<Output = PayloadResult> + Send>>;
 
 /// The data of a page.
-pub(crate) struct Data<T> {
-    resource: Resource<Held>,
-    holds: PhantomData<fn() -> T>,
+pub(crate) struct PageData<T> {
+    resource: Resource<PayloadResult>,
+    marker: PhantomData<fn() -> T>,
 }
 
-impl<T> Clone for Data<T> {
+impl<T> Clone for PageData<T> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<T> Copy for Data<T> {}
+impl<T> Copy for PageData<T> {}
 
-impl<T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static> Data<T> {
+impl<T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static> PageData<T> {
     /// Asks once.
-    pub(crate) fn new<F>(ask: impl Fn() -> F + Send + Sync + 'static) -> Self
+    pub(crate) fn new<F>(fetch: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<T, AppError>> + Send + 'static,
     {
-        Self::keyed(Signal::stored(String::new()), move |_| ask())
+        Self::keyed(Signal::stored(String::new()), move |_| fetch())
     }
 
     /// Asks for `key`, and again when it changes.
-    pub(crate) fn keyed<F>(key: impl Into<Signal<String>>, ask: impl Fn(String) -> F + Send + Sync + 'static) -> Self
+    pub(crate) fn keyed<F>(key: impl Into<Signal<String>>, fetch: impl Fn(String) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<T, AppError>> + Send + 'static,
     {
         let resource = resource(
             key.into(),
             Arc::new(move |key| {
-                let asked = ask(key);
-                Box::pin(async move { asked.await.map(Payload::new) })
+                let request = fetch(key);
+                Box::pin(async move { request.await.map(Payload::new) })
             }),
         );
-        Self { resource, holds: PhantomData }
+        Self { resource, marker: PhantomData }
     }
 
     /// Asks again; the page keeps what it shows until the answer is there.
@@ -109,34 +109,34 @@ impl<T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static> Data<T> {
 
     /// What `content` makes of the answer, once it is there; it is made anew for the next answer and for nothing else. Only making and
     /// showing know the type; the waiting between them is compiled once.
-    pub(crate) fn view(self, content: impl Fn(T) -> AnyView + Send + Sync + 'static) -> Waiting {
-        waiting(self.resource, Arc::new(move |held: &Payload| held.get().map(&content)))
+    pub(crate) fn view(self, content: impl Fn(T) -> AnyView + Send + Sync + 'static) -> ViewLoader {
+        view_loader(self.resource, Arc::new(move |payload: &Payload| payload.get().map(&content)))
     }
 }
 
 /// Makes the future of a view, anew for each answer.
-pub(crate) type Waiting = Arc<dyn Fn() -> Shown + Send + Sync>;
+pub(crate) type ViewLoader = Arc<dyn Fn() -> ViewFuture + Send + Sync>;
 /// The view, or the problem instead.
-pub(crate) type Shown = Pin<Box<dyn Future<Output = Result<AnyView, AppError>> + Send>>;
+pub(crate) type ViewFuture = Pin<Box<dyn Future<Output = Result<AnyView, AppError>> + Send>>;
 
 /// What shows an answer; none when it is not of the page's type.
-type Show = Arc<dyn Fn(&Payload) -> Option<AnyView> + Send + Sync>;
+type RenderPayload = Arc<dyn Fn(&Payload) -> Option<AnyView> + Send + Sync>;
 
-fn waiting(resource: Resource<Held>, show: Show) -> Waiting {
+fn view_loader(resource: Resource<PayloadResult>, render: RenderPayload) -> ViewLoader {
     Arc::new(move || {
-        let show = Arc::clone(&show);
+        let render = Arc::clone(&render);
         Box::pin(async move {
-            let held = resource.await?;
+            let payload = resource.await?;
             // The answer alone makes the page anew. What is read while it is made would do so, too, and take open dialogs, menus and
             // what is typed along: the list of clusters, for one, is told of each that comes. What follows a signal reads it in a
             // closure or a memo of its own.
-            untrack(|| show(&held)).ok_or_else(unreadable)
+            untrack(|| render(&payload)).ok_or_else(decode_error)
         })
     })
 }
 
-fn resource(key: Signal<String>, ask: Arc<dyn Fn(String) -> Asking + Send + Sync>) -> Resource<Held> {
-    Resource::new(move || key.get(), move |key| ask(key))
+fn resource(key: Signal<String>, fetch: Arc<dyn Fn(String) -> FetchFuture + Send + Sync>) -> Resource<PayloadResult> {
+    Resource::new(move || key.get(), move |key| fetch(key))
 }
 
 /// Boxing a view.
@@ -154,10 +154,10 @@ impl<T: IntoAny> Boxed for View<T> {
 
 /// A memo. The closure is boxed, so that memos are compiled once a type and not once a closure.
 pub(crate) fn memo<T: PartialEq + Send + Sync + 'static>(value: impl Fn() -> T + Send + Sync + 'static) -> Memo<T> {
-    fn of<T: PartialEq + Send + Sync + 'static>(value: Box<dyn Fn() -> T + Send + Sync>) -> Memo<T> {
+    fn from_boxed<T: PartialEq + Send + Sync + 'static>(value: Box<dyn Fn() -> T + Send + Sync>) -> Memo<T> {
         Memo::new(move |_| value())
     }
-    of(Box::new(value))
+    from_boxed(Box::new(value))
 }
 
 #[cfg(test)]
@@ -165,20 +165,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quotes_of_both_kinds_come_as_they_were() {
-        let words = vec!["it's \"so\" \\' ü".to_owned()];
-        let asked = Payload::Text(serde_json::to_string(&words).expect("json").into());
-        let text = serde_json::to_string(&asked).expect("json");
+    fn payload_round_trips_both_kinds_of_quotes() {
+        let strings = vec!["it's \"so\" \\' ü".to_owned()];
+        let payload = Payload::Text(serde_json::to_string(&strings).expect("json").into());
+        let text = serde_json::to_string(&payload).expect("json");
         assert!(text.starts_with("\"['it"), "{text}");
-        assert_eq!(serde_json::from_str::<Payload>(&text).expect("payload").get(), Some(words));
+        assert_eq!(serde_json::from_str::<Payload>(&text).expect("payload").get(), Some(strings));
     }
 
     #[test]
-    fn what_came_with_the_html_reads_as_what_was_asked() {
-        let asked = Payload::Value { value: Arc::new(vec![1_u8, 2]), text: "[1,2]".into() };
-        let carried: Payload = serde_json::from_str(&serde_json::to_string(&asked).expect("json")).expect("payload");
-        assert_eq!(asked.get::<Vec<u8>>(), Some(vec![1, 2]));
-        assert_eq!(carried.get::<Vec<u8>>(), Some(vec![1, 2]));
-        assert_eq!(carried.get::<String>(), None);
+    fn embedded_payload_equals_the_fetched_value() {
+        let fetched = Payload::Value { value: Arc::new(vec![1_u8, 2]), text: "[1,2]".into() };
+        let embedded: Payload = serde_json::from_str(&serde_json::to_string(&fetched).expect("json")).expect("payload");
+        assert_eq!(fetched.get::<Vec<u8>>(), Some(vec![1, 2]));
+        assert_eq!(embedded.get::<Vec<u8>>(), Some(vec![1, 2]));
+        assert_eq!(embedded.get::<String>(), None);
     }
 }

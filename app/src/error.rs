@@ -22,7 +22,7 @@ impl std::error::Error for AppError {}
 
 impl From<Problem> for AppError {
     fn from(problem: Problem) -> Self {
-        note_status(problem.kind);
+        set_response_status(problem.kind);
         Self(problem)
     }
 }
@@ -37,9 +37,9 @@ impl From<quorate_core::error::CoreError> for AppError {
 /// The answer carries the problem's status instead of a bare 500; a page that cannot show its object does, too. A form
 /// that was posted without wasm is left alone: it is sent back to its page with the problem in the URL.
 #[cfg(feature = "ssr")]
-fn note_status(kind: ProblemKind) {
+fn set_response_status(kind: ProblemKind) {
     let response = leptos::prelude::use_context::<leptos_axum::ResponseOptions>();
-    if crate::session::plain_form() {
+    if crate::session::is_native_form_post() {
         return;
     }
     if let (Some(response), Ok(status)) = (response, http::StatusCode::from_u16(kind.status())) {
@@ -48,7 +48,7 @@ fn note_status(kind: ProblemKind) {
 }
 
 #[cfg(not(feature = "ssr"))]
-fn note_status(_kind: ProblemKind) {}
+fn set_response_status(_kind: ProblemKind) {}
 
 impl FromServerFnError for AppError {
     type Encoder = json::Encoding;
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_wire_form_is_the_problem_itself() {
+    fn serializes_as_the_plain_problem() {
         let error = AppError(Problem::field("name", "Give it a name"));
         assert_eq!(AppError::de(error.ser()), error);
         assert!(AppError::de(b"<html>".to_vec().into()).0.detail.contains("Reload"));

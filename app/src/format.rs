@@ -3,7 +3,7 @@
 
 /// Bytes in binary units: `410 KiB`, `1.5 GiB`.
 pub fn bytes(value: u64) -> String {
-    quorate_domain::words::bytes(value)
+    quorate_domain::plural::format_bytes(value)
 }
 
 /// A count with thin spaces between groups of three: `19 204`.
@@ -46,14 +46,14 @@ pub fn duration(millis: u64) -> String {
     match millis {
         0..=9999 => format!("{}.{} s", millis / 1000, millis % 1000 / 100),
         10_000..=59_999 => format!("{} s", millis / 1000),
-        60_000..=3_599_999 => in_two((millis / 60_000, "min"), (millis / 1000 % 60, "s")),
-        _ => in_two((millis / 3_600_000, "h"), (millis / 60_000 % 60, "min")),
+        60_000..=3_599_999 => two_units((millis / 60_000, "min"), (millis / 1000 % 60, "s")),
+        _ => two_units((millis / 3_600_000, "h"), (millis / 60_000 % 60, "min")),
     }
 }
 
 /// `4 min 10 s`; without the second where there is none of it.
-fn in_two((many, large): (u64, &str), (rest, small): (u64, &str)) -> String {
-    if rest == 0 { format!("{many} {large}") } else { format!("{many} {large} {rest} {small}") }
+fn two_units((major, major_unit): (u64, &str), (minor, minor_unit): (u64, &str)) -> String {
+    if minor == 0 { format!("{major} {major_unit}") } else { format!("{major} {major_unit} {minor} {minor_unit}") }
 }
 
 /// Microseconds as milliseconds: `2.5 ms`.
@@ -73,18 +73,18 @@ pub fn short_id(id: &str) -> String {
 }
 
 /// `1 step`, `2 steps`.
-pub fn plural(n: usize, one: &str) -> String {
-    quorate_domain::words::counted(n as u64, one)
+pub fn plural(n: usize, singular: &str) -> String {
+    quorate_domain::plural::pluralize(n as u64, singular)
 }
 
 /// `1 revision`, `19 204 revisions`.
-pub fn counted(n: u64, one: &str) -> String {
-    if n == 1 { format!("1 {one}") } else { format!("{} {one}s", count(n)) }
+pub fn plural_grouped(n: u64, singular: &str) -> String {
+    if n == 1 { format!("1 {singular}") } else { format!("{} {singular}s", count(n)) }
 }
 
 /// An identifier with spaces for underscores: `disk_latency` → `disk latency`.
-pub fn words(word: &str) -> String {
-    word.replace('_', " ")
+pub fn humanize(identifier: &str) -> String {
+    identifier.replace('_', " ")
 }
 
 /// The label of a check. Check names are part of the API and of plan digests, so they cannot be changed.
@@ -116,20 +116,20 @@ pub fn check_label(name: &str) -> String {
         "wal_dir" => "WAL directory",
         "way" => "recovery option",
         "whose_etcd" => "member identity",
-        _ => return words(name),
+        _ => return humanize(name),
     };
     label.to_owned()
 }
 
 /// The label of a `KeyFile::why`, without the ID of the operation that saved the file.
-pub fn key_file_origin(why: &str) -> String {
-    let with_id = why.rsplit_once(' ').filter(|(_, id)| id.parse::<quorate_domain::OperationId>().is_ok());
-    match with_id.map_or(why, |(origin, _)| origin) {
+pub fn key_file_origin(source: &str) -> String {
+    let with_id = source.rsplit_once(' ').filter(|(_, id)| id.parse::<quorate_domain::OperationId>().is_ok());
+    match with_id.map_or(source, |(origin, _)| origin) {
         "before copy_keys" => "backup before copy".to_owned(),
         "before delete_keys" => "backup before deletion".to_owned(),
         "before import_keys" => "backup before import".to_owned(),
         "taken by copy_keys" => "source keys of a copy".to_owned(),
-        origin => words(origin),
+        origin => humanize(origin),
     }
 }
 
@@ -138,10 +138,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_binary_and_short() {
-        let shown: Vec<String> =
+    fn formats_sizes_in_binary_units() {
+        let formatted: Vec<String> =
             [0, 1023, 1024, 1536, 10 << 10, 18 << 20, 2 << 30, u64::MAX].into_iter().map(bytes).collect();
-        assert_eq!(shown, ["0 B", "1023 B", "1 KiB", "1.5 KiB", "10 KiB", "18 MiB", "2 GiB", "16383 PiB"]);
+        assert_eq!(formatted, ["0 B", "1023 B", "1 KiB", "1.5 KiB", "10 KiB", "18 MiB", "2 GiB", "16383 PiB"]);
     }
 
     #[test]
@@ -149,21 +149,21 @@ mod tests {
         assert_eq!(count(7), "7");
         assert_eq!(count(19_204), "19\u{202f}204");
         assert_eq!(count(1_002_341), "1\u{202f}002\u{202f}341");
-        assert_eq!([0, 1, 19_204].map(|n| counted(n, "key")), ["0 keys", "1 key", "19\u{202f}204 keys"]);
+        assert_eq!([0, 1, 19_204].map(|n| plural_grouped(n, "key")), ["0 keys", "1 key", "19\u{202f}204 keys"]);
     }
 
     #[test]
     fn ages_use_one_unit() {
-        let shown: Vec<String> =
+        let formatted: Vec<String> =
             [0, 999, 1000, 59_999, 60_000, 3_600_000, 86_400_000 * 3].into_iter().map(age).collect();
-        assert_eq!(shown, ["now", "now", "1 s", "59 s", "1 min", "1 h", "3 d"]);
+        assert_eq!(formatted, ["now", "now", "1 s", "59 s", "1 min", "1 h", "3 d"]);
         assert_eq!(ago(100), "just now");
         assert_eq!(ago(240_000), "4 min ago");
         assert_eq!((until(999), until(7_200_000)), ("now".to_owned(), "in 2 h".to_owned()));
     }
 
     #[test]
-    fn durations_get_coarser_as_they_grow() {
+    fn longer_durations_use_larger_units() {
         assert_eq!(duration(1130), "1.1 s");
         assert_eq!(duration(12_900), "12 s");
         assert_eq!(duration(250_000), "4 min 10 s");

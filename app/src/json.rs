@@ -14,12 +14,12 @@ use serde_json::{Map, Value, map};
 use std::{fmt, slice};
 
 /// The value of a text; none when it is no JSON.
-pub(crate) fn value(text: &str) -> Option<Value> {
+pub(crate) fn parse(text: &str) -> Option<Value> {
     serde_json::from_str(text).ok()
 }
 
 /// The `T` in a value; none when it is another thing.
-pub(crate) fn read<T: DeserializeOwned>(value: Value) -> Option<T> {
+pub(crate) fn from_value<T: DeserializeOwned>(value: Value) -> Option<T> {
     T::deserialize(Reader(&value)).ok()
 }
 
@@ -44,26 +44,26 @@ impl<T: Serialize> Encodes<T> for Encoding {
 }
 
 impl<T: DeserializeOwned> Decodes<T> for Encoding {
-    type Error = Unreadable;
+    type Error = DecodeError;
 
     fn decode(bytes: Bytes) -> Result<T, Self::Error> {
-        str::from_utf8(&bytes).ok().and_then(value).and_then(read).ok_or(Unreadable)
+        str::from_utf8(&bytes).ok().and_then(parse).and_then(from_value).ok_or(DecodeError)
     }
 }
 
 /// It is another thing; which one nobody is told.
 #[derive(Debug)]
-pub struct Unreadable;
+pub struct DecodeError;
 
-impl fmt::Display for Unreadable {
+impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("unexpected JSON structure")
     }
 }
 
-impl std::error::Error for Unreadable {}
+impl std::error::Error for DecodeError {}
 
-impl Error for Unreadable {
+impl Error for DecodeError {
     fn custom<T: fmt::Display>(_: T) -> Self {
         Self
     }
@@ -96,57 +96,57 @@ impl Error for Unreadable {
 struct Reader<'a>(&'a Value);
 
 /// What an enum of a bare name has as its content.
-static NOTHING: Value = Value::Null;
+static NULL: Value = Value::Null;
 
 impl<'de> Deserializer<'de> for Reader<'_> {
-    type Error = Unreadable;
+    type Error = DecodeError;
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         match self.0 {
             Value::Null => visitor.visit_unit(),
             Value::Bool(value) => visitor.visit_bool(*value),
             Value::Number(_) => self.number(visitor),
             Value::String(text) => visitor.visit_str(text),
-            Value::Array(items) => visitor.visit_seq(Items(items.iter())),
-            Value::Object(entries) => visitor.visit_map(Entries::of(entries)),
+            Value::Array(items) => visitor.visit_seq(ArrayReader(items.iter())),
+            Value::Object(entries) => visitor.visit_map(ObjectReader::new(entries)),
         }
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         if self.0.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, DecodeError> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
-        visitor.visit_bool(self.0.as_bool().ok_or(Unreadable)?)
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        visitor.visit_bool(self.0.as_bool().ok_or(DecodeError)?)
     }
 
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         match self.0 {
             Value::String(text) => visitor.visit_str(text),
-            _ => Err(Unreadable),
+            _ => Err(DecodeError),
         }
     }
 
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         self.deserialize_str(visitor)
     }
 
-    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         self.deserialize_str(visitor)
     }
 
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         match self.0 {
-            Value::Array(items) => visitor.visit_seq(Items(items.iter())),
-            _ => Err(Unreadable),
+            Value::Array(items) => visitor.visit_seq(ArrayReader(items.iter())),
+            _ => Err(DecodeError),
         }
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, DecodeError> {
         self.deserialize_seq(visitor)
     }
 
@@ -155,14 +155,14 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         _: &'static str,
         _: usize,
         visitor: V,
-    ) -> Result<V::Value, Unreadable> {
+    ) -> Result<V::Value, DecodeError> {
         self.deserialize_seq(visitor)
     }
 
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         match self.0 {
-            Value::Object(entries) => visitor.visit_map(Entries::of(entries)),
-            _ => Err(Unreadable),
+            Value::Object(entries) => visitor.visit_map(ObjectReader::new(entries)),
+            _ => Err(DecodeError),
         }
     }
 
@@ -171,7 +171,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         _: &'static str,
         _: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Unreadable> {
+    ) -> Result<V::Value, DecodeError> {
         self.deserialize_map(visitor)
     }
 
@@ -180,26 +180,26 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         _: &'static str,
         _: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Unreadable> {
+    ) -> Result<V::Value, DecodeError> {
         match self.0 {
-            Value::String(name) => visitor.visit_enum(Choice { name, content: &NOTHING }),
+            Value::String(name) => visitor.visit_enum(EnumReader { name, content: &NULL }),
             Value::Object(entries) => {
-                let (name, content) = entries.iter().next().ok_or(Unreadable)?;
-                visitor.visit_enum(Choice { name, content })
+                let (name, content) = entries.iter().next().ok_or(DecodeError)?;
+                visitor.visit_enum(EnumReader { name, content })
             }
-            _ => Err(Unreadable),
+            _ => Err(DecodeError),
         }
     }
 
-    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
-        if self.0.is_null() { visitor.visit_unit() } else { Err(Unreadable) }
+    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        if self.0.is_null() { visitor.visit_unit() } else { Err(DecodeError) }
     }
 
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         visitor.visit_unit()
     }
 
-    fn deserialize_i64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_i64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         self.number(visitor)
     }
 
@@ -207,104 +207,104 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         f32 f64 char bytes byte_buf unit_struct i128 u128
     }
 
-    fn deserialize_i8<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_i8<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         self.number(visitor)
     }
-    fn deserialize_i16<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_i16<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         self.number(visitor)
     }
-    fn deserialize_i32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_i32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         self.number(visitor)
     }
-    fn deserialize_u8<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_u8<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         self.number(visitor)
     }
-    fn deserialize_u16<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_u16<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         self.number(visitor)
     }
-    fn deserialize_u32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_u32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         self.number(visitor)
     }
-    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         self.number(visitor)
     }
 }
 
 impl Reader<'_> {
-    fn number<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unreadable> {
+    fn number<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         match (self.0.as_u64(), self.0.as_i64()) {
             (Some(value), _) => visitor.visit_u64(value),
             (_, Some(value)) => visitor.visit_i64(value),
-            _ => visitor.visit_f64(self.0.as_f64().ok_or(Unreadable)?),
+            _ => visitor.visit_f64(self.0.as_f64().ok_or(DecodeError)?),
         }
     }
 }
 
-struct Items<'a>(slice::Iter<'a, Value>);
+struct ArrayReader<'a>(slice::Iter<'a, Value>);
 
-impl<'de> SeqAccess<'de> for Items<'_> {
-    type Error = Unreadable;
+impl<'de> SeqAccess<'de> for ArrayReader<'_> {
+    type Error = DecodeError;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Unreadable> {
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, DecodeError> {
         self.0.next().map(|item| seed.deserialize(Reader(item))).transpose()
     }
 }
 
-struct Entries<'a> {
-    left: map::Iter<'a>,
+struct ObjectReader<'a> {
+    remaining: map::Iter<'a>,
     value: &'a Value,
 }
 
-impl<'a> Entries<'a> {
-    fn of(entries: &'a Map<String, Value>) -> Self {
-        Self { left: entries.iter(), value: &NOTHING }
+impl<'a> ObjectReader<'a> {
+    fn new(entries: &'a Map<String, Value>) -> Self {
+        Self { remaining: entries.iter(), value: &NULL }
     }
 }
 
-impl<'de> MapAccess<'de> for Entries<'_> {
-    type Error = Unreadable;
+impl<'de> MapAccess<'de> for ObjectReader<'_> {
+    type Error = DecodeError;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Unreadable> {
-        let Some((key, value)) = self.left.next() else { return Ok(None) };
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, DecodeError> {
+        let Some((key, value)) = self.remaining.next() else { return Ok(None) };
         self.value = value;
         seed.deserialize(StrDeserializer::new(key)).map(Some)
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Unreadable> {
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, DecodeError> {
         seed.deserialize(Reader(self.value))
     }
 }
 
-struct Choice<'a> {
+struct EnumReader<'a> {
     name: &'a str,
     content: &'a Value,
 }
 
-impl<'a, 'de> EnumAccess<'de> for Choice<'a> {
-    type Error = Unreadable;
+impl<'a, 'de> EnumAccess<'de> for EnumReader<'a> {
+    type Error = DecodeError;
     type Variant = Reader<'a>;
 
-    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Reader<'a>), Unreadable> {
-        Ok((seed.deserialize(StrDeserializer::<Unreadable>::new(self.name))?, Reader(self.content)))
+    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Reader<'a>), DecodeError> {
+        Ok((seed.deserialize(StrDeserializer::<DecodeError>::new(self.name))?, Reader(self.content)))
     }
 }
 
 impl<'de> VariantAccess<'de> for Reader<'_> {
-    type Error = Unreadable;
+    type Error = DecodeError;
 
-    fn unit_variant(self) -> Result<(), Unreadable> {
-        if self.0.is_null() { Ok(()) } else { Err(Unreadable) }
+    fn unit_variant(self) -> Result<(), DecodeError> {
+        if self.0.is_null() { Ok(()) } else { Err(DecodeError) }
     }
 
-    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Unreadable> {
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, DecodeError> {
         seed.deserialize(self)
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Unreadable> {
+    fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, DecodeError> {
         self.deserialize_seq(visitor)
     }
 
-    fn struct_variant<V: Visitor<'de>>(self, _: &'static [&'static str], visitor: V) -> Result<V::Value, Unreadable> {
+    fn struct_variant<V: Visitor<'de>>(self, _: &'static [&'static str], visitor: V) -> Result<V::Value, DecodeError> {
         self.deserialize_map(visitor)
     }
 }
@@ -323,32 +323,32 @@ mod tests {
     use serde::Serialize;
     use std::fmt::Debug;
 
-    fn same_as_serde<T: Serialize + DeserializeOwned + PartialEq + Debug>(thing: &T) {
-        let value = serde_json::to_value(thing).expect("json");
-        assert_eq!(read::<T>(value.clone()).as_ref(), Some(thing), "{value}");
-        assert_eq!(serde_json::from_value::<T>(value).expect("serde"), *thing);
+    fn assert_matches_serde<T: Serialize + DeserializeOwned + PartialEq + Debug>(original: &T) {
+        let value = serde_json::to_value(original).expect("json");
+        assert_eq!(from_value::<T>(value.clone()).as_ref(), Some(original), "{value}");
+        assert_eq!(serde_json::from_value::<T>(value).expect("serde"), *original);
     }
 
     #[test]
-    fn everything_that_pages_show_reads_as_serde_reads_it() {
-        same_as_serde::<ClusterView>(&sample::view("demo", 3, 2));
-        same_as_serde::<HostSummary>(&sample::host(1));
-        same_as_serde::<OperationSummary>(&sample::operation(1));
-        same_as_serde::<PlanView>(&sample::plan());
-        same_as_serde(&InstallParams { source: BinarySource::Push, ..InstallParams::new("demo", vec![]) });
+    fn decodes_page_types_like_serde_json() {
+        assert_matches_serde::<ClusterView>(&sample::view("demo", 3, 2));
+        assert_matches_serde::<HostSummary>(&sample::host(1));
+        assert_matches_serde::<OperationSummary>(&sample::operation(1));
+        assert_matches_serde::<PlanView>(&sample::plan());
+        assert_matches_serde(&InstallParams { source: BinarySource::Push, ..InstallParams::new("demo", vec![]) });
         let lines = vec![DiffLine { change: DiffChange::Added, text: "x".into() }];
         let (host, path, ownership) = ("a".to_owned(), "/x".to_owned(), "root:root 0644".to_owned());
-        same_as_serde(&vec![EffectView::PutFile { host, path, ownership, diff: lines }]);
-        same_as_serde(&(Some(-5_i64), Some(1.5_f64), None::<bool>, [u64::MAX], ["ä\"\n".to_owned()]));
+        assert_matches_serde(&vec![EffectView::PutFile { host, path, ownership, diff: lines }]);
+        assert_matches_serde(&(Some(-5_i64), Some(1.5_f64), None::<bool>, [u64::MAX], ["ä\"\n".to_owned()]));
     }
 
     #[test]
-    fn another_thing_is_nothing() {
-        assert_eq!(read::<u8>(Value::from(300)), None);
-        assert_eq!(read::<String>(Value::from(1)), None);
-        assert_eq!(read::<DiffChange>(Value::from("from_the_future")), None);
-        assert_eq!(read::<HostSummary>(serde_json::json!({"id": "h-x"})), None);
-        assert_eq!(read::<DiffLine>(serde_json::json!(["added", "x"])), None);
-        assert!(value("nonsense").is_none());
+    fn mismatched_json_decodes_to_none() {
+        assert_eq!(from_value::<u8>(Value::from(300)), None);
+        assert_eq!(from_value::<String>(Value::from(1)), None);
+        assert_eq!(from_value::<DiffChange>(Value::from("from_the_future")), None);
+        assert_eq!(from_value::<HostSummary>(serde_json::json!({"id": "h-x"})), None);
+        assert_eq!(from_value::<DiffLine>(serde_json::json!(["added", "x"])), None);
+        assert!(parse("nonsense").is_none());
     }
 }

@@ -4,7 +4,7 @@ use crate::routes;
 use quorate_domain::{Action, ClusterId, MemberId, keys::Key, operation::OperationKind};
 
 /// How a kind gets its parameters.
-pub(crate) enum Start {
+pub(crate) enum EntryPoint {
     /// From the path of the shared review page, which has this button.
     Review(&'static str),
     /// From a form for one member, below this path segment of the cluster.
@@ -16,54 +16,55 @@ pub(crate) enum Start {
 }
 
 /// How `kind` starts, and its name in the command palette if it is listed there.
-pub(crate) fn start(kind: OperationKind) -> (Start, Option<&'static str>) {
+pub(crate) fn entry_point(kind: OperationKind) -> (EntryPoint, Option<&'static str>) {
     use OperationKind as K;
     match kind {
-        K::AddMember => (Start::ClusterForm(routes::add_member), Some("add members")),
-        K::EditSettings => (Start::ClusterForm(routes::cluster_settings), Some("change settings")),
-        K::ImportKeys => {
-            (Start::ClusterForm(|id| routes::many_keys(id, routes::Many::Import, &Key::default())), Some("import keys"))
-        }
-        K::RescueCluster => (Start::ClusterForm(routes::rescue), None),
-        K::ShrinkCluster => (Start::ClusterForm(routes::shrink), Some("shrink")),
-        K::UpgradeCluster => (Start::ClusterForm(|id| format!("/clusters/{id}/upgrade")), Some("upgrade etcd")),
-        K::DowngradeCluster => (Start::ClusterForm(|id| format!("/clusters/{id}/downgrade")), None),
-        K::ReplaceMember => (Start::MemberForm("replace"), None),
-        K::UpdateMemberUrls => (Start::MemberForm("addresses"), None),
-        K::Compact => (Start::Review("Compact"), None),
-        K::Defragment => (Start::Review("Defragment"), Some("defragment")),
-        K::ReclaimSpace => (Start::Review("Reclaim space"), Some("reclaim space")),
-        K::RepairCorruption => (Start::Review("Repair"), None),
-        K::EnableTls => (Start::Review("Enable TLS"), None),
-        K::RenewCertificates => (Start::Review("Renew"), None),
-        K::RotateCa => (Start::Review("Rotate"), None),
-        K::FinishRemoval => (Start::Review("Finish"), None),
-        K::MoveLeader => (Start::Review("Transfer leadership"), None),
-        K::PromoteMember => (Start::Review("Promote"), None),
-        K::RemoveMember => (Start::Review("Remove"), None),
-        K::RepairDrift => (Start::Review("Repair"), None),
-        K::ReturnFromRestore => (Start::Review("Revert restore"), None),
-        K::RollingRestart => (Start::Review("Restart"), Some("rolling restart")),
-        K::SetAuthentication => (Start::Review("Apply"), None),
-        K::UninstallCluster => (Start::Review("Uninstall"), None),
+        K::AddMember => (EntryPoint::ClusterForm(routes::add_member), Some("add members")),
+        K::EditSettings => (EntryPoint::ClusterForm(routes::cluster_settings), Some("change settings")),
+        K::ImportKeys => (
+            EntryPoint::ClusterForm(|id| routes::bulk_keys(id, routes::BulkPage::Import, &Key::default())),
+            Some("import keys"),
+        ),
+        K::RescueCluster => (EntryPoint::ClusterForm(routes::rescue), None),
+        K::ShrinkCluster => (EntryPoint::ClusterForm(routes::shrink), Some("shrink")),
+        K::UpgradeCluster => (EntryPoint::ClusterForm(|id| format!("/clusters/{id}/upgrade")), Some("upgrade etcd")),
+        K::DowngradeCluster => (EntryPoint::ClusterForm(|id| format!("/clusters/{id}/downgrade")), None),
+        K::ReplaceMember => (EntryPoint::MemberForm("replace"), None),
+        K::UpdateMemberUrls => (EntryPoint::MemberForm("addresses"), None),
+        K::Compact => (EntryPoint::Review("Compact"), None),
+        K::Defragment => (EntryPoint::Review("Defragment"), Some("defragment")),
+        K::ReclaimSpace => (EntryPoint::Review("Reclaim space"), Some("reclaim space")),
+        K::RepairCorruption => (EntryPoint::Review("Repair"), None),
+        K::EnableTls => (EntryPoint::Review("Enable TLS"), None),
+        K::RenewCertificates => (EntryPoint::Review("Renew"), None),
+        K::RotateCa => (EntryPoint::Review("Rotate"), None),
+        K::FinishRemoval => (EntryPoint::Review("Finish"), None),
+        K::MoveLeader => (EntryPoint::Review("Transfer leadership"), None),
+        K::PromoteMember => (EntryPoint::Review("Promote"), None),
+        K::RemoveMember => (EntryPoint::Review("Remove"), None),
+        K::RepairDrift => (EntryPoint::Review("Repair"), None),
+        K::ReturnFromRestore => (EntryPoint::Review("Revert restore"), None),
+        K::RollingRestart => (EntryPoint::Review("Restart"), Some("rolling restart")),
+        K::SetAuthentication => (EntryPoint::Review("Apply"), None),
+        K::UninstallCluster => (EntryPoint::Review("Uninstall"), None),
         K::AdoptCluster
         | K::CopyKeys
         | K::DeleteKeys
         | K::InstallCluster
         | K::RestoreInPlace
         | K::RestoreNew
-        | K::RotateSshKey => (Start::Elsewhere, None),
+        | K::RotateSshKey => (EntryPoint::Elsewhere, None),
     }
 }
 
 /// The page that starts `kind` for one member, or for all.
 pub(crate) fn path(id: &ClusterId, kind: OperationKind, member: Option<MemberId>) -> String {
     let member = member.map_or_else(|| "all".to_owned(), |id| id.to_string());
-    match start(kind).0 {
-        Start::Review(_) => format!("/clusters/{id}/change/{}/{member}", kind.name()),
-        Start::MemberForm(segment) => format!("/clusters/{id}/{segment}/{member}"),
-        Start::ClusterForm(path) => path(id),
-        Start::Elsewhere => routes::cluster(id),
+    match entry_point(kind).0 {
+        EntryPoint::Review(_) => format!("/clusters/{id}/change/{}/{member}", kind.name()),
+        EntryPoint::MemberForm(segment) => format!("/clusters/{id}/{segment}/{member}"),
+        EntryPoint::ClusterForm(path) => path(id),
+        EntryPoint::Elsewhere => routes::cluster(id),
     }
 }
 

@@ -9,7 +9,7 @@ mod message;
 mod stream;
 
 use crate::{clock::Clock, session::Session};
-use backups::Backups;
+use backups::BackupHealthStore;
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId, OperationId, Timestamp, cluster::ClusterView, keys::Key, live::LiveMessage, operation::OperationSummary,
@@ -23,18 +23,18 @@ use std::{
 /// A view is stale after this many missed ticks (design §5).
 const MISSED_TICKS: u64 = 3;
 /// Shortest tick that counts for staleness: at 250 ms, three ticks are less than a slow network's hiccup.
-const LEAST_TICK_MILLIS: u64 = 1000;
+const MIN_TICK_MILLIS: u64 = 1000;
 
 /// Views of clusters are put on the page at most this often: with hundreds of them, each one by itself would be work for nobody's
 /// eyes. The first after a pause does not wait.
-const PUT_EVERY: Duration = Duration::from_millis(200);
+const BATCH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a stream still carries journals that nobody reads any more: the next page may have it opened anew by itself.
-const LET_GO: Duration = Duration::from_secs(2);
+const JOURNAL_RELEASE_DELAY: Duration = Duration::from_secs(2);
 
 /// What a page wants from the stream beside the picture of everything.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Watched {
+pub(crate) enum Subscription {
     /// The output of an operation, after this line.
     Output(OperationId, i64),
     /// What a cluster's members write to their journals.
@@ -45,7 +45,7 @@ pub(crate) enum Watched {
 
 /// How the event stream stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Link {
+pub(crate) enum StreamState {
     /// Not started: the page is what the server rendered.
     Off,
     /// Being opened.
@@ -64,7 +64,7 @@ pub(crate) enum Link {
 
 /// Since when a view is stale; none while it is fresh.
 pub(crate) fn stale_since(taken_at: Timestamp, now: Timestamp, tick_millis: u32) -> Option<Timestamp> {
-    let tick = u64::from(tick_millis).max(LEAST_TICK_MILLIS);
+    let tick = u64::from(tick_millis).max(MIN_TICK_MILLIS);
     // Half a tick more for the answer's own way here.
     (now.since(taken_at) > MISSED_TICKS * tick + tick / 2).then_some(taken_at)
 }
@@ -88,19 +88,19 @@ impl<T: Send + Sync + 'static> Handler for T {}
 pub(crate) struct Live {
     clusters: RwSignal<BTreeMap<ClusterId, ClusterSignal>>,
     operations: RwSignal<Vec<OperationSummary>>,
-    backups: Backups,
-    link: RwSignal<Link>,
+    backups: BackupHealthStore,
+    state: RwSignal<StreamState>,
     listeners: StoredValue<(u32, Vec<Listener>)>,
-    watched: StoredValue<Option<Watched>>,
+    subscription: StoredValue<Option<Subscription>>,
     /// What the stream that is open was opened for.
-    carried: StoredValue<Option<Watched>>,
+    active_subscription: StoredValue<Option<Subscription>>,
     stream: StoredValue<Option<SendWrapper<stream::Stream>>>,
     /// A stream was open before this one.
-    opened: StoredValue<bool>,
+    connected_before: StoredValue<bool>,
     /// There was a time without a stream, and nobody was told yet.
-    away: StoredValue<bool>,
+    interrupted: StoredValue<bool>,
     /// Views that wait to be put on the page, the newest of each; none while nothing is put for a while.
-    late: StoredValue<Option<Vec<ClusterView>>>,
+    pending_views: StoredValue<Option<Vec<ClusterView>>>,
     clock: Clock,
     session: Session,
 }
@@ -111,28 +111,28 @@ impl Live {
         let live = Self {
             clusters: RwSignal::new(BTreeMap::new()),
             operations: RwSignal::new(Vec::new()),
-            backups: Backups::new(),
-            link: RwSignal::new(Link::Off),
+            backups: BackupHealthStore::new(),
+            state: RwSignal::new(StreamState::Off),
             listeners: StoredValue::new((0, Vec::new())),
-            watched: StoredValue::new(None),
-            carried: StoredValue::new(None),
+            subscription: StoredValue::new(None),
+            active_subscription: StoredValue::new(None),
             stream: StoredValue::new(None),
-            opened: StoredValue::new(false),
-            away: StoredValue::new(false),
-            late: StoredValue::new(None),
+            connected_before: StoredValue::new(false),
+            interrupted: StoredValue::new(false),
+            pending_views: StoredValue::new(None),
             clock,
             session,
         };
         provide_context(live);
         Effect::new(move |_| {
-            if session.present() {
+            if session.is_active() {
                 stream::start(live);
-                let again = move || {
-                    if live.link.get_untracked() == Link::Live {
-                        live.backups.read_again();
+                let refresh_backups = move || {
+                    if live.state.get_untracked() == StreamState::Live {
+                        live.backups.refresh();
                     }
                 };
-                set_interval(again, backups::AGAIN);
+                set_interval(refresh_backups, backups::REFRESH_INTERVAL);
             }
         });
         live
@@ -144,18 +144,18 @@ impl Live {
     }
 
     /// How the stream stands.
-    pub(crate) fn link(self) -> Link {
-        self.link.get()
+    pub(crate) fn state(self) -> StreamState {
+        self.state.get()
     }
 
     /// Whether no stream tells what happens.
-    pub(crate) fn quiet(self) -> bool {
-        self.link.get_untracked() != Link::Live
+    pub(crate) fn is_offline(self) -> bool {
+        self.state.get_untracked() != StreamState::Live
     }
 
     /// The same; none when the tab is gone.
-    pub(crate) fn try_quiet(self) -> Option<bool> {
-        self.link.try_get_untracked().map(|link| link != Link::Live)
+    pub(crate) fn try_is_offline(self) -> Option<bool> {
+        self.state.try_get_untracked().map(|state| state != StreamState::Live)
     }
 
     /// All clusters, in no order.
@@ -166,86 +166,86 @@ impl Live {
 
     /// All clusters by id and name, in no order.
     pub(crate) fn names(self) -> Vec<(ClusterId, String)> {
-        let named = |(id, view): (&ClusterId, &ClusterSignal)| (id.clone(), view.with(|view| view.name.clone()));
-        self.clusters.with(|all| all.iter().map(named).collect())
+        let id_and_name = |(id, view): (&ClusterId, &ClusterSignal)| (id.clone(), view.with(|view| view.name.clone()));
+        self.clusters.with(|clusters| clusters.iter().map(id_and_name).collect())
     }
 
     /// One cluster's signal, if the tab knows it.
     pub(crate) fn cluster(self, id: &ClusterId) -> Option<ClusterSignal> {
-        self.clusters.with(|all| all.get(id).cloned())
+        self.clusters.with(|clusters| clusters.get(id).cloned())
     }
 
     /// How the backups of clusters stand.
-    pub(crate) fn backups(self) -> Backups {
+    pub(crate) fn backups(self) -> BackupHealthStore {
         self.backups
     }
 
     /// How many operations are unfinished.
-    pub(crate) fn unfinished(self) -> usize {
-        self.operations.with(|all| all.iter().filter(|o| o.state.unfinished()).count())
+    pub(crate) fn unfinished_operations(self) -> usize {
+        self.operations.with(|operations| operations.iter().filter(|o| o.state.is_unfinished()).count())
     }
 
     /// How many requests wait for a second person.
-    pub(crate) fn requests(self) -> usize {
+    pub(crate) fn pending_approvals(self) -> usize {
         self.clusters.get().values().map(|view| view.with(|view| view.notes.requests as usize)).sum()
     }
 
     /// Takes over what a page was rendered with. `whole`: clusters that are not in `views` are gone.
-    pub(crate) fn seed(self, views: Vec<ClusterView>, whole: bool) {
-        if whole {
+    pub(crate) fn seed(self, views: Vec<ClusterView>, complete: bool) {
+        if complete {
             let present: BTreeSet<&ClusterId> = views.iter().map(|view| &view.id).collect();
-            if self.clusters.with_untracked(|all| all.keys().any(|id| !present.contains(id))) {
-                self.clusters.update(|all| all.retain(|id, _| present.contains(id)));
+            if self.clusters.with_untracked(|clusters| clusters.keys().any(|id| !present.contains(id))) {
+                self.clusters.update(|clusters| clusters.retain(|id, _| present.contains(id)));
             }
         }
         for view in views {
-            self.put(view);
+            self.upsert(view);
         }
     }
 
-    fn put(self, view: ClusterView) {
-        match self.clusters.with_untracked(|all| all.get(&view.id).cloned()) {
+    fn upsert(self, view: ClusterView) {
+        match self.clusters.with_untracked(|clusters| clusters.get(&view.id).cloned()) {
             Some(signal) => {
                 if signal.with_untracked(|old| supersedes(&view, old)) {
                     signal.set(view);
                 }
             }
-            None => self.clusters.update(|all| {
-                all.insert(view.id.clone(), ArcRwSignal::new(view));
+            None => self.clusters.update(|clusters| {
+                clusters.insert(view.id.clone(), ArcRwSignal::new(view));
             }),
         }
     }
 
     /// Puts a view on the page, now or with others that come meanwhile.
-    fn put_soon(self, view: ClusterView) {
-        let now = self.late.try_update_value(|late| match late {
-            Some(late) => {
-                late.retain(|known| known.id != view.id);
-                late.push(view);
+    fn upsert_batched(self, view: ClusterView) {
+        let immediate = self.pending_views.try_update_value(|pending| match pending {
+            Some(pending) => {
+                pending.retain(|existing| existing.id != view.id);
+                pending.push(view);
                 None
             }
             None => {
-                *late = Some(Vec::new());
+                *pending = Some(Vec::new());
                 Some(view)
             }
         });
-        if let Some(view) = now.flatten() {
-            self.put(view);
-            set_timeout(move || self.put_late(), PUT_EVERY);
+        if let Some(view) = immediate.flatten() {
+            self.upsert(view);
+            set_timeout(move || self.flush_pending(), BATCH_INTERVAL);
         }
     }
 
-    fn put_late(self) {
-        let late = self.late.try_update_value(|late| {
-            let views = late.take().unwrap_or_default();
+    fn flush_pending(self) {
+        let pending = self.pending_views.try_update_value(|pending| {
+            let views = pending.take().unwrap_or_default();
             // Those that come while these are put wait again.
-            *late = (!views.is_empty()).then(Vec::new);
+            *pending = (!views.is_empty()).then(Vec::new);
             views
         });
-        let late = late.unwrap_or_default();
-        if !late.is_empty() {
-            late.into_iter().for_each(|view| self.put(view));
-            set_timeout(move || self.put_late(), PUT_EVERY);
+        let pending = pending.unwrap_or_default();
+        if !pending.is_empty() {
+            pending.into_iter().for_each(|view| self.upsert(view));
+            set_timeout(move || self.flush_pending(), BATCH_INTERVAL);
         }
     }
 
@@ -269,57 +269,57 @@ impl Live {
 
     fn add_listener(self, listener: Callback<LiveMessage>) {
         let mut id = 0;
-        self.listeners.update_value(|(next, all)| {
+        self.listeners.update_value(|(next, listeners)| {
             id = *next;
             *next += 1;
-            all.push((id, listener));
+            listeners.push((id, listener));
         });
         on_cleanup(move || {
-            let _ = self.listeners.try_update_value(|(_, all)| all.retain(|(known, _)| *known != id));
+            let _ = self.listeners.try_update_value(|(_, listeners)| listeners.retain(|(existing, _)| *existing != id));
         });
     }
 
     fn once_connected(self, run: Callback<()>) {
         Effect::new(move |done: Option<bool>| {
-            done == Some(true) || (self.link() == Link::Live && untrack(|| run.try_run(())).is_some())
+            done == Some(true) || (self.state() == StreamState::Live && untrack(|| run.try_run(())).is_some())
         });
     }
 
     /// For whoever hears a `Hello`: whether there was no stream before it (a hidden tab, a restart of the console), and not only another
     /// one for a moment, as for [`Live::watch`].
-    pub(crate) fn was_away(self) -> bool {
-        self.away.get_value()
+    pub(crate) fn was_interrupted(self) -> bool {
+        self.interrupted.get_value()
     }
 
     /// Asks the stream for what else it can carry, until the current owner is gone. One thing at a time.
-    pub(crate) fn watch(self, what: Watched) {
-        self.watched.set_value(Some(what.clone()));
+    pub(crate) fn watch(self, topic: Subscription) {
+        self.subscription.set_value(Some(topic.clone()));
         // Keys that are told already go on being told, without a gap.
-        let told = matches!(what, Watched::Keys(..))
-            && self.link.get_untracked() == Link::Live
-            && self.carried.with_value(|carried| carried.as_ref() == Some(&what));
-        if self.link.get_untracked() != Link::Off && !told {
+        let already_watching = matches!(topic, Subscription::Keys(..))
+            && self.state.get_untracked() == StreamState::Live
+            && self.active_subscription.with_value(|active| active.as_ref() == Some(&topic));
+        if self.state.get_untracked() != StreamState::Off && !already_watching {
             stream::open(self);
         }
         on_cleanup(move || {
-            let _ = self.watched.try_update_value(|watched| {
-                if watched.as_ref() == Some(&what) {
-                    *watched = None;
+            let _ = self.subscription.try_update_value(|subscription| {
+                if subscription.as_ref() == Some(&topic) {
+                    *subscription = None;
                 }
             });
             // Never on the server, where no stream was opened.
-            let opened = self.link.try_get_untracked().is_some_and(|link| link != Link::Off);
-            if opened && matches!(what, Watched::Journals(_)) {
-                set_timeout(move || self.let_go(), LET_GO);
+            let started = self.state.try_get_untracked().is_some_and(|state| state != StreamState::Off);
+            if started && matches!(topic, Subscription::Journals(_)) {
+                set_timeout(move || self.release_journals(), JOURNAL_RELEASE_DELAY);
             }
         });
     }
 
     /// Opens the stream anew without journals that nobody reads any more: for as long as it carries them, every member's host is asked for
     /// its own each second.
-    fn let_go(self) {
-        let journals = self.carried.with_value(|carried| matches!(carried, Some(Watched::Journals(_))));
-        if journals && !self.quiet() && self.watched.with_value(Option::is_none) {
+    fn release_journals(self) {
+        let journals = self.active_subscription.with_value(|active| matches!(active, Some(Subscription::Journals(_))));
+        if journals && !self.is_offline() && self.subscription.with_value(Option::is_none) {
             stream::open(self);
         }
     }
@@ -328,25 +328,27 @@ impl Live {
     fn apply(self, message: LiveMessage) {
         match &message {
             LiveMessage::Hello { version } => {
-                let same = version == env!("CARGO_PKG_VERSION");
-                self.link.set(if same { Link::Live } else { Link::Outdated });
+                let same_version = version == env!("CARGO_PKG_VERSION");
+                self.state.set(if same_version { StreamState::Live } else { StreamState::Outdated });
             }
             LiveMessage::Cluster { view } => {
-                self.clock.learn(view.taken_at);
-                self.put_soon((**view).clone());
+                self.clock.sync(view.taken_at);
+                self.upsert_batched((**view).clone());
             }
             LiveMessage::ClusterGone { cluster } => {
-                self.late.update_value(|late| late.iter_mut().for_each(|late| late.retain(|view| view.id != *cluster)));
-                self.clusters.update(|all| all.retain(|id, _| id != cluster));
+                self.pending_views.update_value(|pending| {
+                    pending.iter_mut().for_each(|pending| pending.retain(|view| view.id != *cluster))
+                });
+                self.clusters.update(|clusters| clusters.retain(|id, _| id != cluster));
             }
-            LiveMessage::Operation { summary, .. } => self.operations.update(|all| {
-                all.retain(|known| known.id != summary.id);
-                all.push(summary.clone());
+            LiveMessage::Operation { summary, .. } => self.operations.update(|operations| {
+                operations.retain(|existing| existing.id != summary.id);
+                operations.push(summary.clone());
             }),
             // Also said where only what the user may has changed: then the session goes on, and so does a new stream.
             LiveMessage::Goodbye { .. } => {
-                self.away.set_value(true);
-                self.link.set(Link::Lost);
+                self.interrupted.set_value(true);
+                self.state.set(StreamState::Lost);
                 self.stream.set_value(None);
                 stream::retry(self);
             }
@@ -364,17 +366,17 @@ impl Live {
         }
         // What came while there was no stream (a hidden tab, a restart) is in no later message: pages read again then, but
         // not at the first stream, when they have just been made.
-        if matches!(message, LiveMessage::Hello { .. }) && !self.opened.get_value() {
-            self.opened.set_value(true);
-            self.away.set_value(false);
+        if matches!(message, LiveMessage::Hello { .. }) && !self.connected_before.get_value() {
+            self.connected_before.set_value(true);
+            self.interrupted.set_value(false);
             return;
         }
-        self.backups.hear(&message);
-        for (_, listener) in self.listeners.with_value(|(_, all)| all.clone()) {
+        self.backups.on_message(&message);
+        for (_, listener) in self.listeners.with_value(|(_, listeners)| listeners.clone()) {
             listener.try_run(message.clone());
         }
         if matches!(message, LiveMessage::Hello { .. }) {
-            self.away.set_value(false);
+            self.interrupted.set_value(false);
         }
     }
 }
@@ -386,15 +388,15 @@ mod tests {
 
     #[test]
     fn a_view_is_stale_after_three_missed_ticks() {
-        let taken = Timestamp(1_000_000);
-        assert_eq!(stale_since(taken, taken.plus_millis(3400), 1000), None);
-        assert_eq!(stale_since(taken, taken.plus_millis(3600), 1000), Some(taken));
-        assert_eq!(stale_since(taken, taken.plus_millis(16_000), 5000), None, "an idle tick is 5 s");
-        assert_eq!(stale_since(taken, taken.plus_millis(3400), 250), None, "fast ticks do not make it nervous");
+        let taken_at = Timestamp(1_000_000);
+        assert_eq!(stale_since(taken_at, taken_at.plus_millis(3400), 1000), None);
+        assert_eq!(stale_since(taken_at, taken_at.plus_millis(3600), 1000), Some(taken_at));
+        assert_eq!(stale_since(taken_at, taken_at.plus_millis(16_000), 5000), None, "an idle tick is 5 s");
+        assert_eq!(stale_since(taken_at, taken_at.plus_millis(3400), 250), None, "fast ticks do not make it nervous");
     }
 
     #[test]
-    fn a_view_after_a_restart_of_the_console_wins_despite_its_low_number() {
+    fn newer_view_wins_after_a_console_restart_resets_seq() {
         let old = sample::view("demo", 3, 3);
         let mut new = old.clone();
         new.seq = 1.into();

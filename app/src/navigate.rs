@@ -8,24 +8,24 @@ use wasm_bindgen::{JsCast, JsValue};
 use web_sys::Element;
 
 /// The links that the router follows; the browser asks by itself before it loads another page.
-const FOLLOWED: &str = "a[href]:not([target]):not([download]):not([rel~=external])";
+const ROUTER_LINK_SELECTOR: &str = "a[href]:not([target]):not([download]):not([rel~=external])";
 
 /// A page on which something can be typed that is not saved.
 #[derive(Clone, Copy)]
-struct Guarded {
+struct GuardedPage {
     /// Whether something is.
     unsaved: RwSignal<bool>,
     /// Hears where somebody wants to go.
-    ask: Callback<String>,
+    on_blocked: Callback<String>,
     /// Says the page's address as it is now.
-    here: Callback<(), String>,
+    current_url: Callback<(), String>,
 }
 
 /// The page that is asked before it is left, if it is one.
 #[derive(Clone, Copy)]
-pub(crate) struct Guard(StoredValue<Option<Guarded>>);
+pub(crate) struct NavigationGuard(StoredValue<Option<GuardedPage>>);
 
-impl Guard {
+impl NavigationGuard {
     /// Makes it. Before the router: the window tells its listeners in the order in which they came (some browsers tell capturing ones no
     /// earlier), and once the router heard of the browser's Back the page is gone.
     pub(crate) fn provide() {
@@ -33,37 +33,37 @@ impl Guard {
         provide_context(guard);
         if cfg!(feature = "hydrate") {
             // For as long as the tab is open.
-            window_event_listener(ev::popstate, move |event| guard.popped(&event));
+            window_event_listener(ev::popstate, move |event| guard.on_popstate(&event));
         }
     }
 
     /// Somebody went back or forward, and the browser is at that address already. Where the page stays, its own comes after that one, as if it
     /// was opened from there.
-    fn popped(self, event: &ev::Event) {
-        let Some((here, path)) = self.here().zip(address()) else { return };
-        if self.asks(&path) {
+    fn on_popstate(self, event: &ev::Event) {
+        let Some((current_url, path)) = self.unsaved_url().zip(browser_url()) else { return };
+        if self.intercept(&path) {
             event.stop_immediate_propagation();
             if let Ok(history) = window().history() {
-                let _ = history.push_state_with_url(&JsValue::NULL, "", Some(&here));
+                let _ = history.push_state_with_url(&JsValue::NULL, "", Some(&current_url));
             }
         }
     }
 
     /// The address of the page, while something on it is not saved.
-    fn here(self) -> Option<String> {
-        let guarded = self.0.get_value()?;
-        if guarded.unsaved.try_get_untracked() == Some(true) { guarded.here.try_run(()) } else { None }
+    fn unsaved_url(self) -> Option<String> {
+        let page = self.0.get_value()?;
+        if page.unsaved.try_get_untracked() == Some(true) { page.current_url.try_run(()) } else { None }
     }
 
     /// Whether somebody is asked before this page is left for `path`.
-    fn asks(self, path: &str) -> bool {
-        self.here().is_some_and(|here| leaves(&here, path))
-            && self.0.get_value().is_some_and(|guarded| guarded.ask.try_run(path.to_owned()).is_some())
+    fn intercept(self, path: &str) -> bool {
+        self.unsaved_url().is_some_and(|current_url| leaves_page(&current_url, path))
+            && self.0.get_value().is_some_and(|page| page.on_blocked.try_run(path.to_owned()).is_some())
     }
 }
 
 /// Where the browser is.
-fn address() -> Option<String> {
+fn browser_url() -> Option<String> {
     let location = window().location();
     Some([location.pathname().ok()?, location.search().ok()?, location.hash().ok()?].concat())
 }
@@ -71,22 +71,22 @@ fn address() -> Option<String> {
 /// Takes the page elsewhere.
 #[derive(Clone, Copy)]
 pub(crate) struct Navigator {
-    wanted: RwSignal<Option<(String, bool)>>,
-    guard: Guard,
+    requested: RwSignal<Option<(String, bool)>>,
+    guard: NavigationGuard,
 }
 
 impl Navigator {
     /// Makes it; inside the router.
     pub(crate) fn provide() -> Self {
-        let wanted = RwSignal::new(None::<(String, bool)>);
-        let go = use_navigate();
+        let requested = RwSignal::new(None::<(String, bool)>);
+        let navigate = use_navigate();
         Effect::new(move |_| {
-            if let Some((path, replace)) = wanted.get() {
-                wanted.set(None);
-                go(&path, NavigateOptions { replace, scroll: !replace, ..NavigateOptions::default() });
+            if let Some((path, replace)) = requested.get() {
+                requested.set(None);
+                navigate(&path, NavigateOptions { replace, scroll: !replace, ..NavigateOptions::default() });
             }
         });
-        let navigator = Self { wanted, guard: expect_context() };
+        let navigator = Self { requested, guard: expect_context() };
         provide_context(navigator);
         navigator
     }
@@ -99,20 +99,25 @@ impl Navigator {
     /// Goes to `path`, unless something would be lost by that.
     pub(crate) fn go(self, path: impl Into<String>) {
         let path = path.into();
-        if !self.guard.asks(&path) {
-            self.wanted.set(Some((path, false)));
+        if !self.guard.intercept(&path) {
+            self.requested.set(Some((path, false)));
         }
     }
 
     /// Goes to `path` in place of where the tab is: no page to go back to.
     pub(crate) fn replace(self, path: impl Into<String>) {
-        self.wanted.set(Some((path.into(), true)));
+        self.requested.set(Some((path.into(), true)));
     }
 
     /// While `unsaved` is true nobody is taken to another page: `ask` hears where to instead, and `here` says the page's address. All are the
     /// page's, and end this with it.
-    pub(crate) fn guard(self, unsaved: RwSignal<bool>, ask: Callback<String>, here: Callback<(), String>) {
-        self.guard.0.set_value(Some(Guarded { unsaved, ask, here }));
+    pub(crate) fn guard(
+        self,
+        unsaved: RwSignal<bool>,
+        on_blocked: Callback<String>,
+        current_url: Callback<(), String>,
+    ) {
+        self.guard.0.set_value(Some(GuardedPage { unsaved, on_blocked, current_url }));
         Effect::new(move |_| {
             let handle = window_event_listener(ev::beforeunload, move |event| {
                 if unsaved.try_get_untracked() == Some(true) {
@@ -124,23 +129,23 @@ impl Navigator {
     }
 
     /// Hears of a click before the router does, which follows no link whose click was prevented.
-    pub(crate) fn click(self, event: &ev::MouseEvent) {
-        let held = event.ctrl_key() || event.meta_key() || event.shift_key() || event.alt_key();
-        if held || event.button() != 0 || event.default_prevented() {
+    pub(crate) fn on_click(self, event: &ev::MouseEvent) {
+        let has_modifier = event.ctrl_key() || event.meta_key() || event.shift_key() || event.alt_key();
+        if has_modifier || event.button() != 0 || event.default_prevented() {
             return;
         }
         let target = event.target().and_then(|target| target.dyn_into::<Element>().ok());
-        let link = target.and_then(|element| element.closest(FOLLOWED).ok().flatten());
-        if link.and_then(|link| link.get_attribute("href")).is_some_and(|path| self.guard.asks(&path)) {
+        let link = target.and_then(|element| element.closest(ROUTER_LINK_SELECTOR).ok().flatten());
+        if link.and_then(|link| link.get_attribute("href")).is_some_and(|path| self.guard.intercept(&path)) {
             event.prevent_default();
         }
     }
 }
 
 /// Whether `path` is another page than the one at `here`, and not another place on it.
-fn leaves(here: &str, path: &str) -> bool {
+fn leaves_page(current_url: &str, path: &str) -> bool {
     let page = |path: &str| path.split(['?', '#']).next().unwrap_or_default().to_owned();
-    !page(path).is_empty() && page(path) != page(here)
+    !page(path).is_empty() && page(path) != page(current_url)
 }
 
 #[cfg(test)]
@@ -148,8 +153,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_place_on_a_page_does_not_leave_it() {
-        let leaves = |path| leaves("/clusters/c-1/keys?key=b", path);
+    fn query_or_fragment_change_stays_on_the_page() {
+        let leaves = |path| leaves_page("/clusters/c-1/keys?key=b", path);
         assert!(leaves("/clusters/c-1") && leaves("/clusters/c-2/keys?key=a"));
         assert!(!leaves("/clusters/c-1/keys?key=a") && !leaves("?key=a") && !leaves("#main"));
     }

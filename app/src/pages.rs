@@ -6,17 +6,17 @@ pub(crate) mod approvals;
 pub(crate) mod audit;
 pub(crate) mod backups;
 pub(crate) mod cluster;
-pub(crate) mod entry;
 pub(crate) mod fleet;
 pub(crate) mod host;
 pub(crate) mod host_cas;
 pub(crate) mod host_edit;
 pub(crate) mod hosts;
+pub(crate) mod install_key;
 pub(crate) mod keys;
+pub(crate) mod login;
 pub(crate) mod notifications;
 pub(crate) mod operation;
 pub(crate) mod operations;
-pub(crate) mod place_key;
 pub(crate) mod settings;
 pub(crate) mod sign_on;
 pub(crate) mod ssh_keys;
@@ -29,7 +29,7 @@ use leptos_meta::Title;
 use leptos_router::hooks::use_params_map;
 
 /// Leaves for another page with a full load: the session changed, so nothing of this page may stay.
-pub(crate) fn leave_to(path: &str) {
+pub(crate) fn navigate_with_reload(path: &str) {
     let _ = window().location().set_href(path);
 }
 
@@ -55,24 +55,24 @@ pub(crate) fn tab_title(text: impl Fn() -> String + Send + Sync + 'static) -> An
 
 /// The path's `id`.
 pub(crate) fn path_id() -> Memo<String> {
-    path_part("id")
+    path_param("id")
 }
 
 /// A named part of the path.
-pub(crate) fn path_part(name: &'static str) -> Memo<String> {
+pub(crate) fn path_param(name: &'static str) -> Memo<String> {
     let params = use_params_map();
     memo(move || params.with(|params| params.get_str(name).unwrap_or_default().to_owned()))
 }
 
 /// What to answer when the path's id is none.
-pub(crate) fn no_such(what: &str) -> crate::error::AppError {
-    quorate_domain::Problem::new(quorate_domain::ProblemKind::NotFound, format!("No such {what}")).into()
+pub(crate) fn not_found_error(resource: &str) -> crate::error::AppError {
+    quorate_domain::Problem::new(quorate_domain::ProblemKind::NotFound, format!("No such {resource}")).into()
 }
 
 /// Any other path.
 #[component]
 pub(crate) fn NotFound() -> AnyView {
-    let problem = no_such("page").0;
+    let problem = not_found_error("page").0;
     view! {
         <Title text="Not found"/>
         {crate::components::problem::problem_page(&problem)}

@@ -10,7 +10,7 @@ use crate::{
         add_hosts::AddHosts,
         approvals::{Approval, Approvals},
         audit::Audit,
-        backups::{Backups, ConsoleCopies, SnapshotPage},
+        backups::{Backups, ConsoleBackupsPage, SnapshotPage},
         cluster,
         host::Host,
         hosts::Hosts,
@@ -54,13 +54,13 @@ use std::{future::Future, pin::Pin};
 #[derive(Clone, Copy)]
 pub(crate) enum Page {
     /// In what is loaded first.
-    First(fn() -> AnyView),
+    Main(fn() -> AnyView),
     /// In the part `keys`.
     Keys(KeyPage),
     /// In the part `changes`.
     Changes(ChangePage),
     /// In the part `upkeep`.
-    Upkeep(UpkeepPage),
+    Admin(AdminPage),
 }
 
 /// Pages about keys.
@@ -72,7 +72,7 @@ pub(crate) enum KeyPage {
     Copy,
     Delete,
     Import,
-    OfSnapshot,
+    SnapshotBrowser,
     CompareSnapshot,
 }
 
@@ -102,7 +102,7 @@ pub(crate) enum ChangePage {
 
 /// Hosts, snapshots, logs, the trail, and the console itself.
 #[derive(Clone, Copy)]
-pub(crate) enum UpkeepPage {
+pub(crate) enum AdminPage {
     ClusterConfig,
     ClusterSecurity,
     ClusterMaintenance,
@@ -118,7 +118,7 @@ pub(crate) enum UpkeepPage {
     Account,
     Users,
     Tokens,
-    ConsoleCopies,
+    ConsoleBackups,
     SshKeys,
     SignOn,
     Notifications,
@@ -133,7 +133,7 @@ fn keys(page: KeyPage) -> Result<AnyView, SplitLoaderError> {
         KeyPage::Copy => CopyKeys(),
         KeyPage::Delete => DeleteKeys(),
         KeyPage::Import => ImportKeys(),
-        KeyPage::OfSnapshot => keys::SnapshotKeys(),
+        KeyPage::SnapshotBrowser => keys::SnapshotKeys(),
         KeyPage::CompareSnapshot => keys::CompareSnapshot(),
     })
 }
@@ -164,41 +164,41 @@ fn changes(page: ChangePage) -> Result<AnyView, SplitLoaderError> {
 }
 
 #[wasm_split(upkeep, wasm_split_path = ::leptos::wasm_split, fallible, preload(load_upkeep))]
-fn upkeep(page: UpkeepPage) -> Result<AnyView, SplitLoaderError> {
+fn upkeep(page: AdminPage) -> Result<AnyView, SplitLoaderError> {
     Ok(match page {
-        UpkeepPage::ClusterConfig => cluster::Config(),
-        UpkeepPage::ClusterSecurity => cluster::Security(),
-        UpkeepPage::ClusterMaintenance => cluster::Maintenance(),
-        UpkeepPage::ClusterLogs => cluster::Logs(),
-        UpkeepPage::ClusterMetrics => cluster::Metrics(),
-        UpkeepPage::ClusterBackups => cluster::Backups(),
-        UpkeepPage::Hosts => Hosts(),
-        UpkeepPage::AddHosts => AddHosts(),
-        UpkeepPage::Host => Host(),
-        UpkeepPage::Backups => Backups(),
-        UpkeepPage::Snapshot => SnapshotPage(),
-        UpkeepPage::Audit => Audit(),
-        UpkeepPage::Account => Account(),
-        UpkeepPage::Users => Users(),
-        UpkeepPage::Tokens => Tokens(),
-        UpkeepPage::ConsoleCopies => ConsoleCopies(),
-        UpkeepPage::SshKeys => SshKeys(),
-        UpkeepPage::SignOn => SignOn(),
-        UpkeepPage::Notifications => NotificationChannels(),
+        AdminPage::ClusterConfig => cluster::Config(),
+        AdminPage::ClusterSecurity => cluster::Security(),
+        AdminPage::ClusterMaintenance => cluster::Maintenance(),
+        AdminPage::ClusterLogs => cluster::Logs(),
+        AdminPage::ClusterMetrics => cluster::Metrics(),
+        AdminPage::ClusterBackups => cluster::Backups(),
+        AdminPage::Hosts => Hosts(),
+        AdminPage::AddHosts => AddHosts(),
+        AdminPage::Host => Host(),
+        AdminPage::Backups => Backups(),
+        AdminPage::Snapshot => SnapshotPage(),
+        AdminPage::Audit => Audit(),
+        AdminPage::Account => Account(),
+        AdminPage::Users => Users(),
+        AdminPage::Tokens => Tokens(),
+        AdminPage::ConsoleBackups => ConsoleBackupsPage(),
+        AdminPage::SshKeys => SshKeys(),
+        AdminPage::SignOn => SignOn(),
+        AdminPage::Notifications => NotificationChannels(),
     })
 }
 
-type Coming = Pin<Box<dyn Future<Output = Result<AnyView, SplitLoaderError>>>>;
+type PartFuture = Pin<Box<dyn Future<Output = Result<AnyView, SplitLoaderError>>>>;
 
 impl ChooseView for Page {
     async fn choose(self) -> AnyView {
-        let (part, coming): (_, Coming) = match self {
-            Self::First(page) => return page(),
+        let (part, loading): (_, PartFuture) = match self {
+            Self::Main(page) => return page(),
             Self::Keys(page) => ("keys", Box::pin(keys(page))),
             Self::Changes(page) => ("changes", Box::pin(changes(page))),
-            Self::Upkeep(page) => ("upkeep", Box::pin(upkeep(page))),
+            Self::Admin(page) => ("upkeep", Box::pin(upkeep(page))),
         };
-        arrived(part, coming).await
+        await_part(part, loading).await
     }
 
     async fn preload(&self) {}
@@ -206,15 +206,15 @@ impl ChooseView for Page {
 
 /// The page, which is there already; its head asks for its part early.
 #[cfg(feature = "ssr")]
-async fn arrived(part: &'static str, coming: Coming) -> AnyView {
+async fn await_part(part: &'static str, loading: PartFuture) -> AnyView {
     use leptos_meta::{Link, Meta};
     // Written into the head by being rendered; the browser has no such elements to hydrate.
-    let _ = view! { <Meta name=PART content=part/> }.to_html();
+    let _ = view! { <Meta name=PART_META_NAME content=part/> }.to_html();
     for file in use_context::<PartFiles>().map(|files| files.0(part)).unwrap_or_default() {
         let href = format!("/pkg/{file}");
         let _ = view! { <Link rel="preload" href=href as_="fetch" type_="application/wasm" crossorigin=""/> }.to_html();
     }
-    coming.await.unwrap_or_else(|e| e.to_string().into_any())
+    loading.await.unwrap_or_else(|e| e.to_string().into_any())
 }
 
 /// Which files (below `/pkg/`) a part needs; provided by the server.
@@ -223,22 +223,22 @@ async fn arrived(part: &'static str, coming: Coming) -> AnyView {
 pub struct PartFiles(pub fn(&str) -> Vec<String>);
 
 /// The name in a page's head of the part that it belongs to.
-const PART: &str = "part";
+const PART_META_NAME: &str = "part";
 
 /// The page, once its part is there. When it does not come (most of the time because the console is a newer one by now), the
 /// browser leaves for the page with a full load, which brings everything anew.
 #[cfg(not(feature = "ssr"))]
-async fn arrived(_: &'static str, coming: Coming) -> AnyView {
-    let wanted = wanted();
-    busy(true);
-    let came = coming.await;
-    busy(false);
-    match came {
+async fn await_part(_: &'static str, loading: PartFuture) -> AnyView {
+    let url = target_url();
+    set_busy(true);
+    let result = loading.await;
+    set_busy(false);
+    match result {
         Ok(view) => view,
         Err(_) => {
             // Somebody who went elsewhere meanwhile stays there.
-            if wanted == self::wanted() {
-                load_whole(&wanted);
+            if url == target_url() {
+                full_page_load(&url);
             }
             // The page before stays until the browser has left.
             std::future::pending().await
@@ -248,24 +248,24 @@ async fn arrived(_: &'static str, coming: Coming) -> AnyView {
 
 /// Where the router is going, which the address bar says only later.
 #[cfg(not(feature = "ssr"))]
-fn wanted() -> String {
+fn target_url() -> String {
     let to = leptos_router::hooks::use_location();
     let search = to.search.get_untracked();
-    let mark = if search.is_empty() { "" } else { "?" };
-    [&to.pathname.get_untracked(), mark, &search, &to.hash.get_untracked()].concat()
+    let separator = if search.is_empty() { "" } else { "?" };
+    [&to.pathname.get_untracked(), separator, &search, &to.hash.get_untracked()].concat()
 }
 
 #[cfg(not(feature = "ssr"))]
-fn load_whole(path: &str) {
-    let bar = window().location();
-    let here = [bar.pathname(), bar.search(), bar.hash()].into_iter().flatten().collect::<String>();
+fn full_page_load(path: &str) {
+    let location = window().location();
+    let current = [location.pathname(), location.search(), location.hash()].into_iter().flatten().collect::<String>();
     // To where it is already a browser goes by scrolling.
-    let _ = if here == path { bar.reload() } else { bar.set_href(path) };
+    let _ = if current == path { location.reload() } else { location.set_href(path) };
 }
 
 /// Says on the frame whether a page is on its way (`style/_frame.scss` waits a moment before it shows that).
 #[cfg(not(feature = "ssr"))]
-fn busy(busy: bool) {
+fn set_busy(busy: bool) {
     if let Some(main) = document().get_element_by_id("main") {
         let _ = if busy { main.set_attribute("aria-busy", "true") } else { main.remove_attribute("aria-busy") };
     }
@@ -274,19 +274,19 @@ fn busy(busy: bool) {
 /// Makes the server's page live as soon as its part is there, and calls `done`. A page whose part does not come stays as the
 /// server wrote it, which works as without scripts.
 #[cfg(feature = "hydrate")]
-pub fn hydrate(done: fn()) {
-    let named = document().query_selector(&["meta[name=", PART, "]"].concat()).ok().flatten();
-    let part = named.and_then(|meta| meta.get_attribute("content")).unwrap_or_default();
+pub fn hydrate(on_hydrated: fn()) {
+    let element = document().query_selector(&["meta[name=", PART_META_NAME, "]"].concat()).ok().flatten();
+    let part = element.and_then(|meta| meta.get_attribute("content")).unwrap_or_default();
     wasm_bindgen_futures::spawn_local(async move {
-        let came = match part.as_str() {
+        let result = match part.as_str() {
             "keys" => load_keys().await,
             "changes" => load_changes().await,
             "upkeep" => load_upkeep().await,
             _ => Ok(()),
         };
-        if came.is_ok() {
+        if result.is_ok() {
             leptos::mount::hydrate_body(crate::App);
-            done();
+            on_hydrated();
         }
     });
 }

@@ -29,15 +29,15 @@ pub(crate) const ROTATE_SSH_KEY: &str = "/settings/ssh-key/rotate";
 /// The same for hosts that were left behind.
 pub(crate) const FINISH_SSH_KEY: &str = "/settings/ssh-key/rotate?finish=yes";
 pub(crate) const NOTIFICATIONS: &str = "/settings/notifications";
-pub(crate) const CONSOLE_COPIES: &str = "/settings/backups";
+pub(crate) const CONSOLE_BACKUPS: &str = "/settings/backups";
 pub(crate) const LOGIN: &str = "/login";
-pub(crate) const CODE: &str = "/login/code";
+pub(crate) const LOGIN_CODE: &str = "/login/code";
 pub(crate) const ENROL: &str = "/login/enrol";
-pub(crate) const AGAIN: &str = "/login/again";
+pub(crate) const REAUTH_RESULT: &str = "/login/again";
 /// To the provider of single sign-on, to log in; the server's own route.
-pub(crate) const PROVIDER: &str = "/login/oidc";
+pub(crate) const SSO_LOGIN: &str = "/login/oidc";
 /// The same to prove anew who is logged in.
-pub(crate) const PROVIDER_AGAIN: &str = "/login/oidc/again";
+pub(crate) const SSO_REAUTH: &str = "/login/oidc/again";
 pub(crate) const SETUP: &str = "/setup";
 pub(crate) const INVITE: &str = "/invite";
 
@@ -49,7 +49,7 @@ pub(crate) const SETTINGS_PAGES: [(&str, &str, Option<Action>); 7] = [
     (TOKENS, "API tokens", None),
     (SSH_KEY, "SSH keys", None),
     (NOTIFICATIONS, "Notifications", Some(Action::ManageNotifications)),
-    (CONSOLE_COPIES, "Console backups", None),
+    (CONSOLE_BACKUPS, "Console backups", None),
 ];
 
 /// Overview of a cluster.
@@ -108,7 +108,7 @@ pub(crate) fn cluster_key(id: &ClusterId, key: &Key) -> String {
 
 /// Pages about many keys of a cluster at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Many {
+pub(crate) enum BulkPage {
     Import,
     Copy,
     Compare,
@@ -116,12 +116,12 @@ pub(crate) enum Many {
 }
 
 /// Such a page, for the keys that start with `prefix`.
-pub(crate) fn many_keys(id: &ClusterId, page: Many, prefix: &Key) -> String {
+pub(crate) fn bulk_keys(id: &ClusterId, page: BulkPage, prefix: &Key) -> String {
     let page = match page {
-        Many::Import => "import-keys",
-        Many::Copy => "copy-keys",
-        Many::Compare => "compare-keys",
-        Many::Delete => "delete-keys",
+        BulkPage::Import => "import-keys",
+        BulkPage::Copy => "copy-keys",
+        BulkPage::Compare => "compare-keys",
+        BulkPage::Delete => "delete-keys",
     };
     format!("/clusters/{id}/{page}?prefix={}", escape(&prefix.to_string()))
 }
@@ -159,13 +159,13 @@ pub(crate) fn key_file(id: &ClusterId, file: &KeyFileId, reveal: bool) -> String
 }
 
 /// The wizard that imports a kept file of keys.
-pub(crate) fn import_kept(id: &ClusterId, file: &KeyFileId) -> String {
+pub(crate) fn import_stored_file(id: &ClusterId, file: &KeyFileId) -> String {
     format!("/clusters/{id}/import-keys?file={file}")
 }
 
 /// The wizard that copies keys from one cluster to another one.
 pub(crate) fn copy_keys_to(from: &ClusterId, to: &ClusterId, prefix: &Key) -> String {
-    format!("{}&to={to}", many_keys(from, Many::Copy, prefix))
+    format!("{}&to={to}", bulk_keys(from, BulkPage::Copy, prefix))
 }
 
 /// `text` as a part of a query (RFC 3986: all but unreserved bytes are escaped; `/` and `:` may stay and are easier to read).
@@ -207,8 +207,9 @@ pub(crate) fn snapshot_file(id: &SnapshotId) -> String {
 
 /// Where a database is sent: of a cluster of the console, or else called `name`; `vault` is the id of where it goes.
 pub(crate) fn upload_snapshot(cluster: &str, name: &str, vault: &str) -> String {
-    let of = if cluster.is_empty() { format!("name={}", escape(name)) } else { format!("cluster={}", escape(cluster)) };
-    format!("/transfers/snapshots?{of}&vault={}", escape(vault))
+    let owner =
+        if cluster.is_empty() { format!("name={}", escape(name)) } else { format!("cluster={}", escape(cluster)) };
+    format!("/transfers/snapshots?{owner}&vault={}", escape(vault))
 }
 
 /// The wizard that puts a snapshot in the place of a cluster's data.
@@ -267,14 +268,14 @@ pub(crate) fn approval(id: &ApprovalId) -> String {
 }
 
 /// Whether a page stands alone: one card, no rail, nobody logged in.
-pub(crate) fn stands_alone(path: &str) -> bool {
-    [LOGIN, CODE, ENROL, AGAIN, SETUP, INVITE].contains(&path)
+pub(crate) fn is_standalone(path: &str) -> bool {
+    [LOGIN, LOGIN_CODE, ENROL, REAUTH_RESULT, SETUP, INVITE].contains(&path)
 }
 
 /// Where a login goes on to: a path of this site, never another one.
 pub fn safe_next(next: &str) -> &str {
-    let own = next.starts_with('/') && !next.starts_with("//") && !next.contains(['\\', '\r', '\n', '\t']);
-    if own && !stands_alone(next) { next } else { FLEET }
+    let is_local = next.starts_with('/') && !next.starts_with("//") && !next.contains(['\\', '\r', '\n', '\t']);
+    if is_local && !is_standalone(next) { next } else { FLEET }
 }
 
 /// Where a login goes on to whose password was right.
@@ -282,13 +283,13 @@ pub fn after_login(step: LoginStep, next: &str) -> String {
     let next = safe_next(next);
     match step {
         LoginStep::Done => next.to_owned(),
-        LoginStep::Code => format!("{CODE}?next={}", escape(next)),
+        LoginStep::Code => format!("{LOGIN_CODE}?next={}", escape(next)),
         LoginStep::Enrol => format!("{ENROL}?next={}", escape(next)),
     }
 }
 
 /// Whether the rail's entry `entry` is the place where `path` is.
-pub(crate) fn is_below(entry: &str, path: &str) -> bool {
+pub(crate) fn is_in_section(entry: &str, path: &str) -> bool {
     match entry {
         FLEET => path == FLEET || path.starts_with("/clusters"),
         OPERATIONS => path.starts_with("/operations") || path.starts_with("/approvals"),
@@ -302,7 +303,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rail_marks_one_entry() {
+    fn each_path_highlights_one_sidebar_entry() {
         for (path, entry) in [
             ("/", FLEET),
             ("/clusters/c-1", FLEET),
@@ -311,23 +312,23 @@ mod tests {
             ("/snapshots/sn-1/keys", BACKUPS),
             ("/approvals/ap-1", OPERATIONS),
         ] {
-            let marked: Vec<&str> = [FLEET, HOSTS, OPERATIONS, BACKUPS, AUDIT, SETTINGS]
+            let highlighted: Vec<&str> = [FLEET, HOSTS, OPERATIONS, BACKUPS, AUDIT, SETTINGS]
                 .into_iter()
-                .filter(|e| is_below(e, path))
+                .filter(|e| is_in_section(e, path))
                 .collect();
-            assert_eq!(marked, [entry], "{path}");
+            assert_eq!(highlighted, [entry], "{path}");
         }
-        assert!(!is_below(HOSTS, "/hosts-x"));
+        assert!(!is_in_section(HOSTS, "/hosts-x"));
     }
 
     #[test]
-    fn a_prefix_goes_into_a_path_as_it_is_written() {
-        let path = many_keys(&ClusterId::from_random([1; 10]), Many::Delete, &Key(b"/a b+\xff/".to_vec()));
+    fn escapes_a_key_prefix_in_the_query() {
+        let path = bulk_keys(&ClusterId::from_random([1; 10]), BulkPage::Delete, &Key(b"/a b+\xff/".to_vec()));
         assert!(path.ends_with("/delete-keys?prefix=/a%20b%2B%5Cxff/"), "{path}");
     }
 
     #[test]
-    fn files_of_keys_have_paths_that_say_what_is_in_them() {
+    fn key_file_paths_include_their_options() {
         let (id, prefix) = (ClusterId::from_random([1; 10]), Key::raw("/a b/"));
         let export = export_file(&id, &prefix, "yaml", Some(7), true);
         assert!(export.ends_with("/export?prefix=/a%20b/&format=yaml&revision=7&reveal=true"), "{export}");
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_never_leads_to_another_site() {
+    fn login_never_redirects_to_another_site() {
         assert_eq!(safe_next("/hosts?x=1"), "/hosts?x=1");
         for bad in ["", "https://evil.example", "//evil.example", "/\\evil.example", "/\t/evil.example", "/login"] {
             assert_eq!(safe_next(bad), "/", "{bad:?}");

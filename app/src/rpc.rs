@@ -6,6 +6,7 @@ pub(crate) mod access;
 pub(crate) mod account;
 pub(crate) mod approvals;
 pub(crate) mod audit;
+pub(crate) mod bulk_hosts;
 pub(crate) mod clusters;
 pub(crate) mod console;
 pub(crate) mod findings;
@@ -13,10 +14,9 @@ pub(crate) mod fleet;
 pub(crate) mod hosts;
 pub(crate) mod keys;
 pub(crate) mod maintenance;
-pub(crate) mod many_hosts;
 pub(crate) mod notifications;
 pub(crate) mod oidc;
-pub(crate) mod opened;
+pub(crate) mod opened_snapshots;
 pub(crate) mod operations;
 pub(crate) mod releases;
 pub(crate) mod security;
@@ -27,11 +27,11 @@ pub(crate) mod users;
 pub(crate) mod vaults;
 mod wire;
 
-pub(crate) use wire::{answered, unreached, unreadable};
+pub(crate) use wire::{decode_error, decode_response, network_error};
 
 #[cfg(feature = "ssr")]
 mod prelude {
-    pub(super) use crate::session::{caller, leave_form, request};
+    pub(super) use crate::session::{caller, redirect_form, request};
     pub(super) use quorate_core::permit::act;
     pub(super) use quorate_domain::Scope;
 

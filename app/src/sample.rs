@@ -8,13 +8,15 @@ use quorate_domain::{
     host::{Contact, HostSummary, Trust},
     host_task::HostTask,
     journal::{JournalLine, LineLevel, MemberJournal},
-    keys::{Form, IndexState, Key, KeyChange, KeyEntry, KeyFile, KeyMeta, KeyPage, Source, ValueView},
+    json_u64::JsonU64,
+    keys::{IndexState, Key, KeyChange, KeyEntry, KeyFile, KeyMeta, KeyPage, Source, ValueFormat, ValueView},
     operation::OperationSummary,
     plan::{Check, DiffChange, DiffLine, EffectView, OperationClass, PlanStep, PlanView, Verdict},
     quorum::Tolerance,
-    snapshots::{Content, NewSchedule, OpenedSnapshot, OpeningPhase, Origin, Retention, Schedule, Snapshot, Vault},
+    snapshots::{
+        ContentSummary, NewSchedule, OpenedSnapshot, OpeningPhase, Retention, Schedule, Snapshot, SnapshotOrigin, Vault,
+    },
     version::Version,
-    wide::Wide,
 };
 
 /// A good snapshot of the cluster `demo`.
@@ -22,33 +24,33 @@ pub(crate) fn snapshot() -> Snapshot {
     Snapshot {
         cluster: Some(ClusterId::from_random([1; 10])),
         name: "20261123-181702-demo-etcd-backup.db".into(),
-        origin: Origin::Operation { operation: OperationId::from_random([2; 10]) },
+        origin: SnapshotOrigin::Operation { operation: OperationId::from_random([2; 10]) },
         member: "lab2".into(),
         etcd_cluster: "cafe".into(),
         version: Some(Version::new(3, 5, 16)),
-        revision: Some(Wide(u64::MAX)),
-        bytes: Wide(8224),
-        expected: Wide(8224),
+        revision: Some(JsonU64(u64::MAX)),
+        bytes: JsonU64(8224),
+        expected: JsonU64(8224),
         sha256: "ab".repeat(32),
-        content: Some(Content { keys: Wide(3), digest: "cd".repeat(32) }),
+        content: Some(ContentSummary { keys: JsonU64(3), digest: "cd".repeat(32) }),
         protected: true,
         ..quorate_domain::fixtures::snapshot()
     }
 }
 
 /// The same, open.
-pub(crate) fn opened() -> OpenedSnapshot {
-    let of = snapshot();
+pub(crate) fn opened_snapshot() -> OpenedSnapshot {
+    let source = snapshot();
     OpenedSnapshot {
         id: ClusterId::from_random([8; 10]),
-        snapshot: of.id,
-        name: of.name,
-        cluster: of.cluster,
-        cluster_name: of.cluster_name,
+        snapshot: source.id,
+        name: source.name,
+        cluster: source.cluster,
+        cluster_name: source.cluster_name,
         phase: OpeningPhase::Open,
-        bytes: of.bytes,
-        expected: of.expected,
-        revision: of.revision,
+        bytes: source.bytes,
+        expected: source.expected,
+        revision: source.revision,
         problem: String::new(),
         at: Timestamp(5),
         actor: "anna".into(),
@@ -61,8 +63,8 @@ pub(crate) fn vault() -> Vault {
     Vault {
         id: VaultId::from_random([5; 10]),
         name: "local".into(),
-        budget: Some(Wide(10 << 30)),
-        used: Wide(8224),
+        budget: Some(JsonU64(10 << 30)),
+        used: JsonU64(8224),
         snapshots: 1,
         recipient: Some("age1example".into()),
         at: Timestamp(0),
@@ -75,7 +77,7 @@ pub(crate) fn schedule() -> Schedule {
     Schedule {
         id: ScheduleId::from_random([6; 10]),
         cluster: ClusterId::from_random([1; 10]),
-        given: NewSchedule {
+        settings: NewSchedule {
             vault: VaultId::from_random([5; 10]),
             cron: "0 */6 * * *".into(),
             time_zone: "Europe/Berlin".into(),
@@ -89,19 +91,19 @@ pub(crate) fn schedule() -> Schedule {
         next_at: Some(Timestamp(21_600_000)),
         last_at: None,
         next_drill_at: None,
-        drills_off: false,
+        drills_disabled: false,
     }
 }
 
 /// What is known of a key that was written once, at revision 5.
 pub(crate) fn key_meta() -> KeyMeta {
-    let once = Wide(5);
+    let revision = JsonU64(5);
     KeyMeta {
-        create_revision: once,
-        mod_revision: once,
-        version: Wide(1),
+        create_revision: revision,
+        mod_revision: revision,
+        version: JsonU64(1),
         lease: None,
-        size: Some(Wide(10)),
+        size: Some(JsonU64(10)),
         changed_at: None,
     }
 }
@@ -112,11 +114,11 @@ pub(crate) fn key_file() -> KeyFile {
         id: KeyFileId::from_random([1; 10]),
         cluster: ClusterId::from_random([1; 10]),
         name: "keys.ndjson".into(),
-        bytes: Wide(2048),
-        keys: Wide(3),
+        bytes: JsonU64(2048),
+        keys: JsonU64(3),
         at: Timestamp(0),
         actor: "anna".into(),
-        why: "uploaded".into(),
+        origin: "uploaded".into(),
         until: Timestamp(1),
         parsed: None,
     }
@@ -129,15 +131,15 @@ pub(crate) fn key_entry(name: &str) -> KeyEntry {
 
 /// A folder in a list.
 pub(crate) fn key_folder(name: &str, keys: u64) -> KeyEntry {
-    KeyEntry { name: Key::raw(name), meta: None, keys: Some(Wide(keys)) }
+    KeyEntry { name: Key::raw(name), meta: None, keys: Some(JsonU64(keys)) }
 }
 
 /// A page of keys at revision 9.
 pub(crate) fn key_page(entries: Vec<KeyEntry>, next: Option<&str>) -> KeyPage {
     KeyPage {
         source: Source::Index,
-        revision: Wide(9),
-        keys: Some(Wide(entries.len() as u64)),
+        revision: JsonU64(9),
+        keys: Some(JsonU64(entries.len() as u64)),
         entries,
         next: next.map(Key::raw),
         note: String::new(),
@@ -148,11 +150,11 @@ pub(crate) fn key_page(entries: Vec<KeyEntry>, next: Option<&str>) -> KeyPage {
 /// A value as text.
 pub(crate) fn key_value(name: &str, text: &str) -> ValueView {
     ValueView {
-        forms: vec![Form::Text, Form::Hex, Form::Base64],
+        forms: vec![ValueFormat::Text, ValueFormat::Hex, ValueFormat::Base64],
         text: text.into(),
         masked: false,
         is_text: true,
-        ..ValueView::masked(Key::raw(name), key_meta(), Wide(9))
+        ..ValueView::masked(Key::raw(name), key_meta(), JsonU64(9))
     }
 }
 
@@ -160,7 +162,7 @@ pub(crate) fn key_value(name: &str, text: &str) -> ValueView {
 pub(crate) fn key_change(name: &str, revision: u64) -> KeyChange {
     KeyChange {
         key: Key::raw(name),
-        revision: Wide(revision),
+        revision: JsonU64(revision),
         deleted: false,
         meta: key_meta(),
         text: format!("value {revision}"),
@@ -177,7 +179,7 @@ pub(crate) fn view(name: &str, voters: u8, healthy: u8) -> ClusterView {
         taken_at: Timestamp(1_700_000_000_000),
         members: (1..=voters).map(|n| member(n, n <= healthy)).collect(),
         leader: (healthy * 2 > voters).then_some(MemberId(1)),
-        tolerance: Tolerance::of(voters.into(), healthy.into()),
+        tolerance: Tolerance::new(voters.into(), healthy.into()),
         quota: Some((2 << 30).into()),
         notes: Default::default(),
         ..quorate_domain::fixtures::cluster_view()
@@ -201,7 +203,7 @@ pub(crate) fn host_task() -> HostTask {
     HostTask { created_at: Timestamp(1_700_000_000_000), ..quorate_domain::fixtures::host_task() }
 }
 
-fn member(n: u8, answers: bool) -> MemberView {
+fn member(n: u8, reachable: bool) -> MemberView {
     let since = Timestamp(1_700_000_000_000);
     MemberView {
         id: MemberId(n.into()),
@@ -210,7 +212,7 @@ fn member(n: u8, answers: bool) -> MemberView {
         peer_urls: vec![format!("http://10.77.0.1{n}:2380")],
         client_urls: vec![format!("http://10.77.0.1{n}:2379")],
         host: None,
-        reachability: if answers {
+        reachability: if reachable {
             Reachability::Answering
         } else {
             Reachability::Unreachable { since, reason: "no answer in 1 s".into() }
@@ -290,13 +292,13 @@ pub(crate) fn plan() -> PlanView {
         ],
         undo: Vec::new(),
         skippable,
-        waits: None,
+        confirmation: None,
     };
     let check = Check {
         name: "arch".into(),
         subject: "lab1".into(),
         verdict: Verdict::Warn,
-        answer: "x86_64".into(),
+        message: "x86_64".into(),
         advice: "Look".into(),
     };
     PlanView {
@@ -313,7 +315,7 @@ pub(crate) fn plan() -> PlanView {
         runbook: "#!/bin/bash\n".into(),
         class: OperationClass::Dangerous,
         confirm: None,
-        second_person: false,
+        needs_approval: false,
     }
 }
 

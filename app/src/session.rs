@@ -59,17 +59,17 @@ impl Session {
     }
 
     /// Whether somebody is logged in.
-    pub(crate) fn present(self) -> bool {
+    pub(crate) fn is_active(self) -> bool {
         self.info.with_untracked(Option::is_some) && !self.ended.get_untracked()
     }
 
     /// Whether the page was rendered for somebody.
-    pub(crate) fn known(self) -> bool {
+    pub(crate) fn has_user(self) -> bool {
         self.info.with(Option::is_some)
     }
 
     /// Whether the session ended while the page was open.
-    pub(crate) fn ended(self) -> bool {
+    pub(crate) fn has_ended(self) -> bool {
         self.ended.get()
     }
 
@@ -84,12 +84,12 @@ impl Session {
     }
 
     /// Whether the button for `action` is worth showing, where it is about the whole console.
-    pub(crate) fn may(self, action: Action) -> bool {
+    pub(crate) fn can(self, action: Action) -> bool {
         self.allows(action, &Scope::Global)
     }
 
     /// The same about one cluster, or about what belongs to none.
-    pub(crate) fn may_in(self, cluster: Option<&ClusterId>, action: Action) -> bool {
+    pub(crate) fn can_in(self, cluster: Option<&ClusterId>, action: Action) -> bool {
         self.allows(action, &cluster.map_or(Scope::Global, |cluster| Scope::Cluster(cluster.clone())))
     }
 
@@ -108,52 +108,52 @@ impl Session {
         self.info.with(|s| {
             let s = s.as_ref()?;
             let (clusters, key_rules) = (s.clusters.clone(), s.key_rules.clone());
-            Some(Rights { clusters, key_rules, ..Rights::of(s.role) })
+            Some(Rights { clusters, key_rules, ..Rights::from_role(s.role) })
         })
     }
 
     /// Whether the user has a second factor.
-    pub(crate) fn second_factor(self) -> bool {
+    pub(crate) fn has_second_factor(self) -> bool {
         self.info.with(|s| s.as_ref().is_some_and(|s| s.second_factor))
     }
 
     /// Whether the user has a password; without one, a provider proves who it is.
-    pub(crate) fn password(self) -> bool {
+    pub(crate) fn has_password(self) -> bool {
         self.info.with(|s| s.as_ref().is_none_or(|s| s.password))
     }
 
     /// The user has a second factor from now on, or none any more.
-    pub(crate) fn set_second_factor(self, has: bool) {
+    pub(crate) fn set_second_factor(self, enabled: bool) {
         self.info.update(|s| {
             if let Some(s) = s {
-                s.second_factor = has;
+                s.second_factor = enabled;
             }
         });
     }
 
     /// The server said that the session is over. A refused login ends nothing, and neither does a request that was under way while the
     /// session took a new id: so it is asked once more.
-    pub(crate) fn end(self) {
+    pub(crate) fn recheck(self) {
         spawn_local(async move {
-            self.is_over().await;
+            self.confirm_ended().await;
         });
     }
 
     /// Asks whether the session is over, and has the page say so if it is. No answer ends nothing.
-    pub(crate) async fn is_over(self) -> bool {
-        let over = self.seems_over().await;
+    pub(crate) async fn confirm_ended(self) -> bool {
+        let ended = self.query_ended().await;
         // Where nobody was logged in, nothing ended.
-        if over && self.info.with_untracked(Option::is_some) {
+        if ended && self.info.with_untracked(Option::is_some) {
             let _ = self.ended.try_set(true);
         }
-        over
+        ended
     }
 
     /// Asks whether the session is over, or the browser's is somebody else's by now, and leaves the page as it is.
-    pub(crate) async fn seems_over(self) -> bool {
+    pub(crate) async fn query_ended(self) -> bool {
         let Some(user) = self.info.with_untracked(|s| s.as_ref().map(|s| s.user.clone())) else { return true };
-        let now = rpc::access::current_session().await;
-        now.is_ok_and(|now| now.is_none_or(|now| now.user != user))
+        let current = rpc::access::current_session().await;
+        current.is_ok_and(|current| current.is_none_or(|current| current.user != user))
     }
 }
 
@@ -171,7 +171,7 @@ fn initial_session() -> Option<SessionInfo> {
 mod request {
     use crate::error::AppError;
     use leptos::prelude::*;
-    use quorate_core::{Console, Entered, Halfway, KnownBrowser, LoggedIn, actor::Actor};
+    use quorate_core::{Console, KnownBrowser, LoggedIn, LoginOutcome, PendingLogin, actor::Actor};
     use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp, users::LoginStep};
     use std::sync::Arc;
 
@@ -179,21 +179,21 @@ mod request {
     #[async_trait::async_trait]
     pub trait SessionPort: Send + Sync {
         /// Starts a session with a new id.
-        async fn log_in(&self, who: LoggedIn) -> Result<(), Problem>;
+        async fn log_in(&self, user: LoggedIn) -> Result<(), Problem>;
         /// Keeps a login that lacks its second factor, with a new id.
-        async fn wait_halfway(&self, halfway: Halfway) -> Result<(), Problem>;
+        async fn set_pending_login(&self, pending: PendingLogin) -> Result<(), Problem>;
         /// The login of this request that lacks its second factor.
-        fn halfway(&self) -> Option<Halfway>;
+        fn pending_login(&self) -> Option<PendingLogin>;
         /// Why the last login through a provider failed in this browser.
-        async fn refused(&self) -> Result<Option<Problem>, Problem>;
+        async fn sso_error(&self) -> Result<Option<Problem>, Problem>;
         /// Who was logged in with this browser before.
-        async fn known(&self) -> Result<Option<KnownBrowser>, Problem>;
+        async fn known_browser(&self) -> Result<Option<KnownBrowser>, Problem>;
         /// What lists call this session.
-        fn listed(&self) -> Option<SessionId>;
+        fn public_id(&self) -> Option<SessionId>;
         /// Ends this session.
         async fn log_out(&self) -> Result<(), Problem>;
         /// Notes until when destructive operations need no new password; the session goes on under a new id.
-        async fn reauthenticated(&self, until: Timestamp) -> Result<(), Problem>;
+        async fn set_reauthenticated(&self, until: Timestamp) -> Result<(), Problem>;
     }
 
     /// One request, as pages and server functions see it. The server provides it by context for both.
@@ -214,11 +214,11 @@ mod request {
         ///
         /// # Errors
         /// The session could not be kept.
-        pub(crate) async fn enter(&self, entered: Entered) -> Result<LoginStep, AppError> {
-            let step = entered.step();
-            match entered {
-                Entered::In(who) => self.session.log_in(who).await?,
-                Entered::Halfway(halfway) => self.session.wait_halfway(halfway).await?,
+        pub(crate) async fn apply_login(&self, outcome: LoginOutcome) -> Result<LoginStep, AppError> {
+            let step = outcome.step();
+            match outcome {
+                LoginOutcome::Complete(user) => self.session.log_in(user).await?,
+                LoginOutcome::Pending(pending) => self.session.set_pending_login(pending).await?,
             }
             Ok(step)
         }
@@ -227,9 +227,9 @@ mod request {
         ///
         /// # Errors
         /// `Unauthenticated` without one.
-        pub(crate) fn halfway(&self) -> Result<Halfway, AppError> {
-            let over = || Problem::new(ProblemKind::Unauthenticated, "Login timed out. Log in again");
-            Ok(self.session.halfway().ok_or_else(over)?)
+        pub(crate) fn pending_login(&self) -> Result<PendingLogin, AppError> {
+            let timed_out = || Problem::new(ProblemKind::Unauthenticated, "Login timed out. Log in again");
+            Ok(self.session.pending_login().ok_or_else(timed_out)?)
         }
     }
 
@@ -263,7 +263,7 @@ mod request {
     }
 
     /// Whether this request is a form that the browser posted by itself.
-    pub(crate) fn plain_form() -> bool {
+    pub(crate) fn is_native_form_post() -> bool {
         use_context::<http::request::Parts>().is_some_and(|parts| {
             let accept = parts.headers.get(http::header::ACCEPT).and_then(|accept| accept.to_str().ok());
             parts.method == http::Method::POST && accept.is_some_and(|accept| accept.contains("text/html"))
@@ -271,8 +271,8 @@ mod request {
     }
 
     /// After a form that was posted without wasm, goes to `path`; with wasm the page does that itself.
-    pub(crate) fn leave_form(path: &str) {
-        if plain_form() {
+    pub(crate) fn redirect_form(path: &str) {
+        if is_native_form_post() {
             leptos_axum::redirect(path);
         }
     }

@@ -11,9 +11,9 @@ pub(crate) mod import_keys;
 pub(crate) mod install_cluster;
 pub(crate) mod replace_member;
 pub(crate) mod rescue_cluster;
+mod restore_fields;
 pub(crate) mod restore_in_place;
 pub(crate) mod restore_new;
-mod restoring;
 pub(crate) mod rotate_ssh_key;
 pub(crate) mod shrink_cluster;
 pub(crate) mod update_member_urls;
@@ -21,23 +21,23 @@ pub(crate) mod upgrade;
 
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         field::{Field, Select},
         icon::Icon,
         plan_review::PlanReview,
         problem::ProblemBox,
         task::Task,
     },
-    data::{Boxed, Data, memo},
+    data::{Boxed, PageData, memo},
     error::AppError,
-    pages::{no_such, page_head, path_id},
+    pages::{not_found_error, page_head, path_id},
     rpc,
 };
 use leptos::prelude::*;
 use leptos_router::hooks::{use_params_map, use_query_map};
 use quorate_domain::{
     ClusterId, Problem,
-    cluster::{ClusterView, Reach},
+    cluster::{ClusterView, ConnectionMode},
     host::HostSummary,
     install::{BinarySource, InstallMember},
     operation::OperationKind,
@@ -52,8 +52,8 @@ use std::time::Duration;
 const MIB: u64 = 1 << 20;
 
 /// A value of a choice and its words.
-fn option(value: &str, words: &str) -> (String, String) {
-    (value.to_owned(), words.to_owned())
+fn option(value: &str, label: &str) -> (String, String) {
+    (value.to_owned(), label.to_owned())
 }
 
 /// Where binaries may come from.
@@ -67,13 +67,13 @@ fn source_options() -> Vec<(String, String)> {
 }
 
 /// How the console gets to the client ports.
-fn reach_options() -> Vec<(String, String)> {
+fn connection_options() -> Vec<(String, String)> {
     vec![option("direct", "Directly to the client port"), option("ssh", "Through each host's SSH connection")]
 }
 
 /// A choice of `reach_options`.
-fn reach(value: &str) -> Reach {
-    if value == "ssh" { Reach::Ssh } else { Reach::Direct }
+fn parse_connection_mode(value: &str) -> ConnectionMode {
+    if value == "ssh" { ConnectionMode::Ssh } else { ConnectionMode::Direct }
 }
 
 /// Where binaries come from, for kinds that bring etcd to hosts.
@@ -97,7 +97,7 @@ impl SourceFields {
     }
 
     fn source(self) -> Option<BinarySource> {
-        self.source.with_untracked(|value| (!value.is_empty()).then(|| source(value)))
+        self.source.with_untracked(|value| (!value.is_empty()).then(|| parse_binary_source(value)))
     }
 
     fn download_url(self) -> String {
@@ -105,23 +105,23 @@ impl SourceFields {
     }
 
     fn view(self, task: Task) -> AnyView {
-        let brings = memo(move || self.source.with(|value| source(value).brings_archive()));
+        let needs_url = memo(move || self.source.with(|value| parse_binary_source(value).uses_archive()));
         let url = move || {
-            view! { <Field label="Download URL" name="download_url" mono=true value=self.download_url error=task.field("download_url") hint="Leave empty to use the console's default. A mirror must use the upstream directory layout."/> }
+            view! { <Field label="Download URL" name="download_url" mono=true value=self.download_url error=task.field_error("download_url") hint="Leave empty to use the console's default. A mirror must use the upstream directory layout."/> }
                 .boxed()
         };
         let automatic = self.automatic.then(|| option("", "Like the other members (package or download)"));
         let options: Vec<(String, String)> = automatic.into_iter().chain(source_options()).collect();
         view! {
             <Select label="Binaries" name="source" value=self.source options=options/>
-            {move || brings.get().then(&url)}
+            {move || needs_url.get().then(&url)}
         }
         .boxed()
     }
 }
 
 /// A chosen member without the spaces around what was typed.
-fn trimmed(member: &InstallMember) -> InstallMember {
+fn trim_member(member: &InstallMember) -> InstallMember {
     InstallMember {
         host: member.host.clone(),
         name: member.name.trim().to_owned(),
@@ -130,18 +130,18 @@ fn trimmed(member: &InstallMember) -> InstallMember {
 }
 
 /// The end of each form: what is wrong with none of its fields, and the button.
-fn form_end(task: Task) -> AnyView {
+fn form_footer(task: Task) -> AnyView {
     view! {
-        <ProblemBox problem=task.general()/>
-        <div class="form-actions"><Button label="Review the plan" look=Look::Primary submit=true busy=task.busy/></div>
+        <ProblemBox problem=task.general_error()/>
+        <div class="form-actions"><Button label="Review the plan" variant=ButtonVariant::Primary submit=true busy=task.busy/></div>
     }
     .into_any()
 }
 
 /// The path's cluster and all hosts.
-fn cluster_and_hosts() -> Data<(ClusterView, Vec<HostSummary>)> {
-    Data::keyed(path_id(), |id| async move {
-        let page = rpc::clusters::cluster(id.parse().map_err(|_| no_such("cluster"))?).await?;
+fn cluster_and_hosts() -> PageData<(ClusterView, Vec<HostSummary>)> {
+    PageData::keyed(path_id(), |id| async move {
+        let page = rpc::clusters::cluster(id.parse().map_err(|_| not_found_error("cluster"))?).await?;
         Ok((page.view, rpc::hosts::hosts().await?))
     })
 }
@@ -150,15 +150,15 @@ fn cluster_and_hosts() -> Data<(ClusterView, Vec<HostSummary>)> {
 fn running_versions(cluster: &ClusterView) -> Vec<Version> {
     let mut versions: Vec<Version> =
         cluster.members.iter().filter_map(|member| member.status.as_ref()?.version.parse().ok()).collect();
-    crate::order::sort_by_key(&mut versions, |version| *version);
+    crate::sorting::sort_by_key(&mut versions, |version| *version);
     versions.dedup();
     versions
 }
 
 /// The path's cluster.
-fn cluster_of_path() -> Data<ClusterView> {
-    Data::keyed(path_id(), |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| no_such("cluster"))?;
+fn load_cluster() -> PageData<ClusterView> {
+    PageData::keyed(path_id(), |id| async move {
+        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
         Ok(rpc::clusters::cluster(id).await?.view)
     })
 }
@@ -166,12 +166,12 @@ fn cluster_of_path() -> Data<ClusterView> {
 /// The plan of a wizard, once there is one. The router keeps a page where only a part of its path becomes another: from the restart of
 /// one cluster the palette leads to that of another, and the tab's history does, too. Under a path that says something else the plan of
 /// before could be started, so the page is loaded anew.
-fn plan_of_path() -> RwSignal<Option<PlanView>> {
+fn plan_signal() -> RwSignal<Option<PlanView>> {
     let (plan, path) = (RwSignal::new(None), use_params_map());
-    Effect::new(move |before: Option<()>| {
+    Effect::new(move |previous_run: Option<()>| {
         // Read, and not only followed: a memo that nobody reads tells nothing.
         path.with(|_| ());
-        if before.is_some() {
+        if previous_run.is_some() {
             plan.set(None);
             // The address bar may say the new path a moment later than the router.
             set_timeout(|| _ = window().location().reload(), Duration::ZERO);
@@ -181,25 +181,25 @@ fn plan_of_path() -> RwSignal<Option<PlanView>> {
 }
 
 /// What the link to a wizard says of `name`; empty when it says nothing.
-fn asked(name: &str) -> String {
+fn query_param(name: &str) -> String {
     use_query_map().with_untracked(|query| query.get_str(name).unwrap_or_default().to_owned())
 }
 
 /// What keys start with, as the link says it: the written form of a key, to be typed on.
-pub(crate) fn asked_prefix() -> RwSignal<String> {
-    RwSignal::new(asked("prefix"))
+pub(crate) fn prefix_from_query() -> RwSignal<String> {
+    RwSignal::new(query_param("prefix"))
 }
 
 /// A loud note while nothing stands in the field `prefix`, which means all keys.
-fn everything(prefix: RwSignal<String>, words: String) -> AnyView {
-    let all = memo(move || prefix.with(String::is_empty));
+fn empty_prefix_warning(prefix: RwSignal<String>, message: String) -> AnyView {
+    let is_empty = memo(move || prefix.with(String::is_empty));
     let note = move || {
-        let words = words.clone();
-        all.get().then(|| {
+        let message = message.clone();
+        is_empty.get().then(|| {
             view! {
                 <div class="note tone-bad">
                     {Icon::Risk.view()}
-                    <div><p class="note-title">"An empty prefix selects all keys"</p><p>{words}</p></div>
+                    <div><p class="note-title">"An empty prefix selects all keys"</p><p>{message}</p></div>
                 </div>
             }
             .boxed()
@@ -209,7 +209,7 @@ fn everything(prefix: RwSignal<String>, words: String) -> AnyView {
 }
 
 /// A choice of `source_options`.
-fn source(value: &str) -> BinarySource {
+fn parse_binary_source(value: &str) -> BinarySource {
     match value {
         "push" => BinarySource::Push,
         "installed" => BinarySource::Installed,
@@ -222,21 +222,21 @@ fn source(value: &str) -> BinarySource {
 ///
 /// # Errors
 /// Parameters that cannot be written as JSON (they always can).
-fn request(kind: OperationKind, params: &impl Serialize) -> Result<PlanRequest, Vec<FieldError>> {
+fn plan_request(kind: OperationKind, params: &impl Serialize) -> Result<PlanRequest, Vec<FieldError>> {
     let params =
         serde_json::to_value(params).map_err(|e| vec![FieldError { field: String::new(), message: e.to_string() }])?;
     Ok(PlanRequest { kind: kind.name().into(), params })
 }
 
 /// Asks for the plan; problems land at the fields of `task`'s form.
-fn ask(task: Task, request: Result<PlanRequest, Vec<FieldError>>, plan: RwSignal<Option<PlanView>>) {
+fn request_plan(task: Task, request: Result<PlanRequest, Vec<FieldError>>, plan: RwSignal<Option<PlanView>>) {
     task.run(move || {
         let request = request.clone();
         async move {
             let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
-            let answer = rpc::operations::plan(request).await?;
+            let response = rpc::operations::plan(request).await?;
             // The page may be gone by now.
-            let _ = plan.try_set(Some(answer));
+            let _ = plan.try_set(Some(response));
             Ok(())
         }
     });
@@ -244,10 +244,10 @@ fn ask(task: Task, request: Result<PlanRequest, Vec<FieldError>>, plan: RwSignal
 
 /// The page of a kind that has nothing to ask, so that its plan is made at once: by the browser, because a page that is rendered on the
 /// server never asks hosts. `looking` is said until it is there.
-fn at_once(
+fn review_page(
     (heading, run_label): (&'static str, &'static str),
     (task, plan): (Task, RwSignal<Option<PlanView>>),
-    looking: &'static str,
+    loading_text: &'static str,
     back: Callback<()>,
 ) -> AnyView {
     view! {
@@ -255,24 +255,24 @@ fn at_once(
         <ProblemBox problem=task.problem/>
         {move || match plan.get() {
             Some(plan) => view! { <PlanReview plan=plan run_label=run_label back=back/> }.boxed(),
-            None => view! { <p class="muted" role="status">{looking}</p> }.boxed(),
+            None => view! { <p class="muted" role="status">{loading_text}</p> }.boxed(),
         }}
     }
     .boxed()
 }
 
 /// The three stages with the form until there is a plan, and its review then.
-fn stages(
+fn wizard_stages(
     plan: RwSignal<Option<PlanView>>,
     run_label: &'static str,
     form: impl Fn() -> AnyView + Send + Sync + 'static,
 ) -> AnyView {
     let back = Callback::new(move |()| plan.set(None));
-    let stage = memo(move || plan.with(Option::is_some));
+    let reviewing = memo(move || plan.with(Option::is_some));
     view! {
         <ol class="setup-steps" aria-label="Progress">
-            <li aria-current=move || (!stage.get()).then_some("step")>"Configure"</li>
-            <li aria-current=move || stage.get().then_some("step")>"Review the plan"</li>
+            <li aria-current=move || (!reviewing.get()).then_some("step")>"Configure"</li>
+            <li aria-current=move || reviewing.get().then_some("step")>"Review the plan"</li>
             <li>"Run"</li>
         </ol>
         {move || match plan.get() {

@@ -6,6 +6,7 @@ pub mod problem;
 
 mod approvals;
 mod audit;
+mod bulk_hosts;
 mod certificates;
 mod clusters;
 mod connection;
@@ -23,10 +24,9 @@ mod host_cas;
 mod hosts;
 pub mod idempotency;
 pub mod keys;
-mod many_hosts;
 mod notifications;
 mod oidc;
-mod opened;
+mod opened_snapshots;
 mod operations;
 mod plans;
 mod releases;
@@ -68,14 +68,14 @@ pub const OPENAPI_PATH: &str = "/api/v1/openapi.json";
         problem::ProblemBody,
         quorate_domain::live::LiveMessage,
     )),
-    modifiers(&Common)
+    modifiers(&SharedComponents)
 )]
-struct Document;
+struct ApiDoc;
 
 /// What every operation shares: the token, and problems as answers.
-struct Common;
+struct SharedComponents;
 
-impl Modify for Common {
+impl Modify for SharedComponents {
     fn modify(&self, document: &mut utoipa::openapi::OpenApi) {
         let scheme = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
         let components = document.components.get_or_insert_default();
@@ -85,8 +85,8 @@ impl Modify for Common {
     }
 }
 
-fn parts() -> (Router<AppState>, utoipa::openapi::OpenApi) {
-    let (router, mut document) = OpenApiRouter::<AppState>::with_openapi(Document::openapi())
+fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
+    let (router, mut document) = OpenApiRouter::<AppState>::with_openapi(ApiDoc::openapi())
         .routes(routes!(plans::make_plan))
         .routes(routes!(operations::list_operations, operations::start_operation))
         .routes(routes!(operations::get_operation))
@@ -192,16 +192,16 @@ fn parts() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(drills::list_drills))
         .routes(routes!(drills::get_drill))
         .routes(routes!(drills::cancel_drill))
-        .routes(routes!(opened::open_snapshot))
-        .routes(routes!(opened::list_opened_snapshots))
-        .routes(routes!(opened::get_opened_snapshot, opened::close_snapshot))
-        .routes(routes!(opened::take_keys_of_snapshot))
+        .routes(routes!(opened_snapshots::open_snapshot))
+        .routes(routes!(opened_snapshots::list_opened_snapshots))
+        .routes(routes!(opened_snapshots::get_opened_snapshot, opened_snapshots::close_snapshot))
+        .routes(routes!(opened_snapshots::take_keys_of_snapshot))
         .routes(routes!(hosts::list_hosts, hosts::add_hosts))
         .routes(routes!(hosts::get_host, hosts::edit_host, hosts::forget_host))
         .routes(routes!(hosts::set_host_labels))
         .routes(routes!(hosts::list_host_events))
-        .routes(routes!(many_hosts::label_hosts))
-        .routes(routes!(many_hosts::check_hosts, many_hosts::get_host_sweep, many_hosts::cancel_host_sweep))
+        .routes(routes!(bulk_hosts::label_hosts))
+        .routes(routes!(bulk_hosts::check_hosts, bulk_hosts::get_host_sweep, bulk_hosts::cancel_host_sweep))
         .routes(routes!(hosts::fetch_host_keys))
         .routes(routes!(hosts::trust_host))
         .routes(routes!(hosts::check_host))
@@ -242,19 +242,19 @@ fn parts() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .split_for_parts();
     for item in document.paths.paths.values_mut() {
         for operation in [&mut item.get, &mut item.put, &mut item.post, &mut item.delete, &mut item.patch] {
-            operation.iter_mut().for_each(complete);
+            operation.iter_mut().for_each(complete_responses);
         }
     }
     (router, document)
 }
 
 /// Words for each answer (the format asks for them), and problems as the answer to everything else.
-fn complete(operation: &mut Operation) {
+fn complete_responses(operation: &mut Operation) {
     for (status, response) in &mut operation.responses.responses {
         if let RefOr::T(response) = response
             && response.description.is_empty()
         {
-            let words = match status.as_str() {
+            let description = match status.as_str() {
                 "201" => "Created.",
                 "202" => "Accepted.",
                 "204" => "Success. The response has no body.",
@@ -263,7 +263,7 @@ fn complete(operation: &mut Operation) {
                 }
                 _ => "Success.",
             };
-            words.clone_into(&mut response.description);
+            description.clone_into(&mut response.description);
         }
     }
     let content = ContentBuilder::new().schema(Some(Ref::from_schema_name("ProblemBody"))).build();
@@ -274,13 +274,13 @@ fn complete(operation: &mut Operation) {
 
 /// The OpenAPI document.
 pub fn document() -> utoipa::openapi::OpenApi {
-    parts().1
+    router_and_document().1
 }
 
 /// All of `/api/v1`.
 pub fn router(state: &AppState) -> Router<AppState> {
-    let (router, document) = parts();
+    let (router, document) = router_and_document();
     router
-        .route_layer(middleware::from_fn_with_state(state.clone(), caller::require))
+        .route_layer(middleware::from_fn_with_state(state.clone(), caller::require_token))
         .route(OPENAPI_PATH, routing::get(move || std::future::ready(Json(document.clone()))))
 }

@@ -10,14 +10,14 @@ use std::collections::HashMap;
 #[derive(RustEmbed)]
 #[folder = "$QUORATE_SITE"]
 #[allow_missing = true]
-struct Site;
+struct EmbeddedSite;
 
 /// Whether `path` is a file of the site.
 pub fn is_asset(path: &str) -> bool {
-    key(path).is_some_and(|key| Site::get(key).is_some())
+    asset_key(path).is_some_and(|key| EmbeddedSite::get(key).is_some())
 }
 
-fn key(path: &str) -> Option<&str> {
+fn asset_key(path: &str) -> Option<&str> {
     // Leptos requests this name when it was compiled without `LEPTOS_OUTPUT_NAME`, as by `cargo install --git`.
     if path == "/pkg/quorate_bg.wasm" {
         return Some("pkg/quorate.wasm");
@@ -27,16 +27,18 @@ fn key(path: &str) -> Option<&str> {
 
 /// Answers a request for a file of the site; none when there is no such file.
 pub fn serve(method: &Method, path: &str, headers: &HeaderMap) -> Option<Response> {
-    let key = key(path)?;
-    let plain = Site::get(key)?;
+    let key = asset_key(path)?;
+    let uncompressed = EmbeddedSite::get(key)?;
     if !matches!(*method, Method::GET | Method::HEAD) {
         return Some(StatusCode::METHOD_NOT_ALLOWED.into_response());
     }
-    let kind = mime_guess::from_path(key).first_or_octet_stream();
-    let (file, encoding) = encoded(key, plain, headers);
+    let content_type = mime_guess::from_path(key).first_or_octet_stream();
+    let (file, encoding) = select_encoding(key, uncompressed, headers);
     let tag = etag(&file, encoding);
-    let known = headers.get(header::IF_NONE_MATCH).and_then(|value| value.to_str().ok());
-    let fresh = known.is_some_and(|known| known.split(',').any(|one| one.trim().trim_start_matches("W/") == tag));
+    let client_tags = headers.get(header::IF_NONE_MATCH).and_then(|value| value.to_str().ok());
+    let fresh = client_tags.is_some_and(|client_tags| {
+        client_tags.split(',').any(|client_tag| client_tag.trim().trim_start_matches("W/") == tag)
+    });
     let mut response = if fresh {
         StatusCode::NOT_MODIFIED.into_response()
     } else {
@@ -45,8 +47,8 @@ pub fn serve(method: &Method, path: &str, headers: &HeaderMap) -> Option<Respons
             if *method == Method::HEAD { ().into_response() } else { file.data.into_owned().into_response() };
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_LENGTH, HeaderValue::from(length));
-        if let Ok(kind) = HeaderValue::from_str(kind.as_ref()) {
-            headers.insert(header::CONTENT_TYPE, kind);
+        if let Ok(content_type) = HeaderValue::from_str(content_type.as_ref()) {
+            headers.insert(header::CONTENT_TYPE, content_type);
         }
         if let Some(encoding) = encoding {
             headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static(encoding));
@@ -54,7 +56,7 @@ pub fn serve(method: &Method, path: &str, headers: &HeaderMap) -> Option<Respons
         response
     };
     let headers = response.headers_mut();
-    let caching = if named_by_content(key) { "public, max-age=31536000, immutable" } else { "no-cache" };
+    let caching = if is_content_hashed(key) { "public, max-age=31536000, immutable" } else { "no-cache" };
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(caching));
     headers.insert(header::VARY, HeaderValue::from_static("accept-encoding"));
     if let Ok(tag) = HeaderValue::from_str(&tag) {
@@ -64,7 +66,7 @@ pub fn serve(method: &Method, path: &str, headers: &HeaderMap) -> Option<Respons
 }
 
 /// Whether a file is a part of the browser half: `pkg/NAME.HASH.wasm`.
-fn named_by_content(key: &str) -> bool {
+fn is_content_hashed(key: &str) -> bool {
     let name = key.strip_prefix("pkg/").and_then(|name| name.strip_suffix(".wasm"));
     let hash = name.and_then(|name| name.rsplit_once('.')).map(|(_, hash)| hash);
     hash.is_some_and(|hash| hash.len() == 16 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
@@ -72,20 +74,20 @@ fn named_by_content(key: &str) -> bool {
 
 /// Which files below `/pkg/` a part of the browser half needs, as `app/bundle` noted them; none in a site without parts.
 pub fn part_files(part: &str) -> Vec<String> {
-    let noted = Site::get("pkg/parts.json").and_then(|noted| serde_json::from_slice(&noted.data).ok());
-    noted.and_then(|mut noted: HashMap<String, Vec<String>>| noted.remove(part)).unwrap_or_default()
+    let manifest = EmbeddedSite::get("pkg/parts.json").and_then(|manifest| serde_json::from_slice(&manifest.data).ok());
+    manifest.and_then(|mut manifest: HashMap<String, Vec<String>>| manifest.remove(part)).unwrap_or_default()
 }
 
-fn encoded(key: &str, plain: EmbeddedFile, headers: &HeaderMap) -> (EmbeddedFile, Option<&'static str>) {
+fn select_encoding(key: &str, uncompressed: EmbeddedFile, headers: &HeaderMap) -> (EmbeddedFile, Option<&'static str>) {
     let accepted = headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok()).unwrap_or_default();
     for (encoding, suffix) in [("br", "br"), ("gzip", "gz")] {
         if accepts(accepted, encoding)
-            && let Some(file) = Site::get(&format!("{key}.{suffix}"))
+            && let Some(file) = EmbeddedSite::get(&format!("{key}.{suffix}"))
         {
             return (file, Some(encoding));
         }
     }
-    (plain, None)
+    (uncompressed, None)
 }
 
 /// Whether `Accept-Encoding` names `encoding` and does not refuse it with `q=0`.
@@ -113,18 +115,18 @@ mod tests {
     }
 
     #[test]
-    fn only_parts_are_kept_without_asking() {
-        assert!(named_by_content("pkg/split_keys.0123456789abcdef.wasm"));
+    fn only_wasm_parts_are_cached_as_immutable() {
+        assert!(is_content_hashed("pkg/split_keys.0123456789abcdef.wasm"));
         for key in
             ["pkg/quorate.wasm", "pkg/quorate_parts.js", "pkg/split_keys.01234567.wasm", "x.0123456789abcdef.wasm"]
         {
-            assert!(!named_by_content(key), "{key}");
+            assert!(!is_content_hashed(key), "{key}");
         }
     }
 
     #[test]
-    fn compressed_twins_have_no_address_of_their_own() {
-        assert_eq!(key("/pkg/quorate.wasm"), Some("pkg/quorate.wasm"));
-        assert_eq!((key("/pkg/quorate.wasm.br"), key("/")), (None, None));
+    fn compressed_variants_are_not_served_by_path() {
+        assert_eq!(asset_key("/pkg/quorate.wasm"), Some("pkg/quorate.wasm"));
+        assert_eq!((asset_key("/pkg/quorate.wasm.br"), asset_key("/")), (None, None));
     }
 }

@@ -3,11 +3,11 @@
 
 mod accounts;
 mod audit;
+mod backup;
 mod clusters;
 mod healthcheck;
 mod log_filter;
 mod package_docs;
-mod safety;
 mod secrets;
 mod tokens;
 
@@ -33,16 +33,16 @@ use tracing_subscriber::EnvFilter;
 )]
 struct Cli {
     #[command(flatten)]
-    common: Common,
+    common: GlobalArgs,
     #[command(subcommand)]
     command: Command,
 }
 
 /// How long tasks that nobody waits for may take to end.
-const LAST_TASKS: Duration = Duration::from_millis(300);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(300);
 
 #[derive(Args)]
-struct Common {
+struct GlobalArgs {
     /// Directory for the database, master key and caches [default: /var/lib/quorate]
     #[arg(long, global = true, env = "QUORATE_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -65,7 +65,7 @@ enum Command {
     /// https://quorate.example.net:8443 --tls-cert FILE --tls-key FILE`) or use a TLS-terminating proxy (`--trusted-proxy
     /// 10.0.0.5 --public-url https://quorate.example.net`). Stops within five seconds of SIGINT or SIGTERM. Running
     /// operations resume at the next start.
-    Serve(Box<Serve>),
+    Serve(Box<ServeArgs>),
     /// Migrate the database to this version and exit (serve migrates automatically)
     Migrate,
     /// Back up the console's database, without the master key
@@ -73,28 +73,28 @@ enum Command {
     /// Works while the console is running. The backup is consistent and verified, and its last line is a checksum. To
     /// restore it, use `quorate restore` with your separate copy of master.key. For example:
     /// quorate backup --data-dir /var/lib/quorate --to - | ssh elsewhere 'cat > quorate.copy'
-    Backup(safety::Backup),
+    Backup(backup::BackupArgs),
     /// Restore a console backup on this machine or a new one
     ///
     /// Verifies the backup, master key and schema before writing anything. Operations that were running at the time of the
     /// backup are paused for review. All users are logged out. For example:
     /// quorate restore --data-dir /var/lib/quorate --from quorate.copy --key master.key
-    Restore(safety::Restore),
+    Restore(backup::RestoreArgs),
     /// Manage users and roles, and recover locked-out accounts
     #[command(subcommand)]
-    User(accounts::User),
+    User(accounts::UserCommand),
     /// Create, list and revoke API tokens
     #[command(subcommand)]
-    Token(tokens::Token),
+    Token(tokens::TokenCommand),
     /// Override the two-person rule in an emergency
     #[command(subcommand)]
-    Cluster(clusters::Cluster),
+    Cluster(clusters::ClusterCommand),
     /// Verify the audit log
     #[command(subcommand)]
-    Audit(audit::Audit),
+    Audit(audit::AuditCommand),
     /// Manage the master key
     #[command(subcommand)]
-    Secrets(secrets::Secrets),
+    Secrets(secrets::SecretsCommand),
     /// Print a hardened systemd unit for the console
     Unit,
     /// Print the OpenAPI document of /api/v1
@@ -110,7 +110,7 @@ enum Command {
 }
 
 #[derive(Args)]
-struct Serve {
+struct ServeArgs {
     /// Address and port to listen on [default: 127.0.0.1:3000]
     #[arg(long, env = "QUORATE_LISTEN", value_name = "ADDRESS:PORT", value_parser = parse_listen)]
     listen: Option<SocketAddr>,
@@ -134,15 +134,15 @@ struct Serve {
     #[arg(long, env = "QUORATE_AWS_CREDENTIAL_BUCKETS", value_name = "BUCKET", value_delimiter = ',')]
     aws_credential_buckets: Vec<String>,
     #[command(flatten)]
-    tls: Tls,
+    tls: TlsArgs,
     #[command(flatten)]
-    audit: Shipping,
+    audit: AuditForwardingArgs,
 }
 
 /// TLS by the console itself.
 #[derive(Args)]
 #[command(next_help_heading = "TLS")]
-struct Tls {
+struct TlsArgs {
     /// Serve TLS with this certificate chain (PEM); reloaded when the file changes or on SIGHUP
     #[arg(long, env = "QUORATE_TLS_CERT", value_name = "FILE")]
     tls_cert: Option<PathBuf>,
@@ -158,7 +158,7 @@ struct Tls {
 /// Where audit rows are sent to, beside the database.
 #[derive(Args)]
 #[command(next_help_heading = "Audit log forwarding")]
-struct Shipping {
+struct AuditForwardingArgs {
     /// Syslog server (RFC 5424): udp://HOST[:514], tcp://HOST[:601] or tls://HOST[:6514]
     #[arg(long, env = "QUORATE_AUDIT_SYSLOG", value_name = "URL")]
     audit_syslog: Option<SyslogServer>,
@@ -175,7 +175,7 @@ struct Shipping {
 }
 
 /// The unit, as it is installed.
-const UNIT: &str = include_str!("../quorate.service");
+const SYSTEMD_UNIT: &str = include_str!("../quorate.service");
 
 /// The definition of all commands and flags.
 pub fn command() -> clap::Command {
@@ -188,7 +188,7 @@ pub fn run() -> ExitCode {
     match start(cli) {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("quorate: {}", serve::told(&error));
+            eprintln!("quorate: {}", serve::error_message(&error));
             ExitCode::FAILURE
         }
     }
@@ -196,7 +196,7 @@ pub fn run() -> ExitCode {
 
 fn start(cli: Cli) -> Result<ExitCode, StartError> {
     let Cli { common, command } = cli;
-    let Common { data_dir, config, log, master_key } = common;
+    let GlobalArgs { data_dir, config, log, master_key } = common;
     let mut overrides = Overrides { data_dir, log, master_key, ..Overrides::default() };
     if let Command::Serve(serve) = &command {
         overrides.listen = serve.listen;
@@ -215,7 +215,7 @@ fn start(cli: Cli) -> Result<ExitCode, StartError> {
         overrides.audit_ca.clone_from(&serve.audit.audit_ca);
     }
     if matches!(command, Command::Unit) {
-        print!("{UNIT}");
+        print!("{SYSTEMD_UNIT}");
         return Ok(ExitCode::SUCCESS);
     }
     if matches!(command, Command::Openapi) {
@@ -223,8 +223,8 @@ fn start(cli: Cli) -> Result<ExitCode, StartError> {
         return Ok(ExitCode::SUCCESS);
     }
     if let Command::PackageDocs { directory } = &command {
-        let failed = |source| StartError::File { doing: "writing", path: directory.clone(), source };
-        package_docs::write(directory).map_err(failed)?;
+        let write_error = |source| StartError::File { action: "writing", path: directory.clone(), source };
+        package_docs::write(directory).map_err(write_error)?;
         return Ok(ExitCode::SUCCESS);
     }
     let settings = Settings::load(config.as_deref(), &overrides)?;
@@ -237,7 +237,7 @@ fn start(cli: Cli) -> Result<ExitCode, StartError> {
         .thread_stack_size(4 << 20)
         .enable_all()
         .build()
-        .map_err(|source| StartError::System { what: "cannot start the async runtime", source })?;
+        .map_err(|source| StartError::System { context: "cannot start the async runtime", source })?;
     // Held until every task is gone: the next console must not meet one of this one's at a host.
     let lock = match &command {
         Command::Serve(_) => {
@@ -249,7 +249,7 @@ fn start(cli: Cli) -> Result<ExitCode, StartError> {
     };
     let code = runtime.block_on(dispatch(command, settings));
     // A name that is being resolved would otherwise hold the end up for as long as the resolver likes.
-    runtime.shutdown_timeout(LAST_TASKS);
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     drop(lock);
     code
 }
@@ -258,12 +258,12 @@ async fn dispatch(command: Command, settings: Settings) -> Result<ExitCode, Star
     match command {
         Command::Serve(_) => serve::serve(settings).await?,
         Command::Migrate => {
-            serve::open(&settings).await?;
+            serve::open_store(&settings).await?;
         }
         Command::Backup(backup) => backup.run(&settings).await?,
         Command::Restore(restore) => restore.run(&settings).await?,
-        Command::User(user) => accounts::user(user, &settings).await?,
-        Command::Token(token) => tokens::token(token, &settings).await?,
+        Command::User(user) => accounts::run(user, &settings).await?,
+        Command::Token(token) => tokens::run(token, &settings).await?,
         Command::Cluster(cluster) => cluster.run(&settings).await?,
         Command::Audit(audit) => return audit.run(&settings).await,
         Command::Secrets(secrets) => secrets.run(&settings).await?,
@@ -274,25 +274,25 @@ async fn dispatch(command: Command, settings: Settings) -> Result<ExitCode, Star
 }
 
 fn log_to_stderr(settings: &Settings, command: &Command) {
-    let words = if matches!(command, Command::Serve(_)) { settings.log.as_str() } else { "warn" };
-    let filter = log_filter::parse(words).unwrap_or_else(|error| {
-        eprintln!("quorate: --log {words}: {error}; using info");
+    let directives = if matches!(command, Command::Serve(_)) { settings.log.as_str() } else { "warn" };
+    let filter = log_filter::parse(directives).unwrap_or_else(|error| {
+        eprintln!("quorate: --log {directives}: {error}; using info");
         EnvFilter::new("info")
     });
-    let filter = QUIET.iter().filter(|(library, _)| !words.contains(library)).fold(filter, quiet);
+    let filter = NOISY_LIBRARIES.iter().filter(|(library, _)| !directives.contains(library)).fold(filter, limit_level);
     let ansi = std::io::stderr().is_terminal();
     tracing_subscriber::fmt().with_env_filter(filter).with_ansi(ansi).with_writer(std::io::stderr).init();
 }
 
 /// Libraries whose words mislead, and from which level on they are heard all the same.
-const QUIET: [(&str, &str); 2] = [
+const NOISY_LIBRARIES: [(&str, &str); 2] = [
     // Says "Listening" about a socket that nobody asked for, which reads like the console's own line.
     ("ssh_agent_lib", "warn"),
     // Calls it suspicious when a browser still has the id of a session that ended; browsers keep it until the next login.
     ("tower_sessions", "error"),
 ];
 
-fn quiet(filter: EnvFilter, (library, level): &(&str, &str)) -> EnvFilter {
+fn limit_level(filter: EnvFilter, (library, level): &(&str, &str)) -> EnvFilter {
     match format!("{library}={level}").parse() {
         Ok(directive) => filter.add_directive(directive),
         Err(_) => filter,

@@ -7,7 +7,7 @@ use crate::{
         caller::{Caller, Params},
         problem::ApiProblem,
     },
-    session::{self, ListedIn, SessionActor},
+    session::{self, PublicSessionId, SessionActor},
     state::AppState,
 };
 use axum::{
@@ -23,14 +23,14 @@ use http::HeaderMap;
 use quorate_core::{
     Console, CoreError,
     actor::Actor,
-    live::{LiveSubscription, Told},
+    live::{LiveSubscription, SerializedMessage},
     permit::{Permit, act},
 };
 use quorate_domain::{
     Action, ClusterId, OperationId, Problem, Rights, Scope, Timestamp,
-    keys::{Key, KeyNews},
+    json_u64::JsonU64,
+    keys::{Key, KeyWatchEvents},
     live::LiveMessage,
-    wide::Wide,
 };
 use serde::Deserialize;
 use std::{
@@ -46,12 +46,12 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// How often a stream asks whether it may go on.
-const RECHECK: Duration = Duration::from_secs(2);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A comment this often keeps proxies from closing a silent stream.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 /// After it said something a stream gathers for so long, and at most so many events.
-const GATHER: Duration = Duration::from_millis(20);
-const GATHERED: usize = 64;
+const BATCH_DELAY: Duration = Duration::from_millis(20);
+const MAX_BATCH_SIZE: usize = 64;
 
 /// What a tab wants besides the picture of everything.
 #[derive(Debug, Deserialize)]
@@ -74,14 +74,14 @@ pub struct EventsQuery {
 }
 
 /// `GET /events`: the one stream of a tab.
-pub async fn tab(
+pub async fn tab_stream(
     State(state): State<AppState>,
     Extension(actor): Extension<SessionActor>,
-    Extension(ListedIn(session)): Extension<ListedIn>,
+    Extension(PublicSessionId(session)): Extension<PublicSessionId>,
     headers: HeaderMap,
     Params(query): Params<EventsQuery>,
 ) -> Result<Response, ApiProblem> {
-    let actor = actor.known()?;
+    let actor = actor.require()?;
     let session = session.ok_or_else(session::not_logged_in)?;
     let permit = state.console.auth.permit::<act::ViewClusters>(&actor, Scope::Global).await?;
     let mut live = state.console.clusters.subscribe(&permit, state.stop.child_token())?;
@@ -99,31 +99,31 @@ pub async fn tab(
         match state.console.auth.permit::<act::ReadValues>(&actor, scope).await {
             Ok(permit) => state.console.keys.follow_keys(&permit, &mut live).await?,
             // It hears of all else as before: a tab without a stream would ask for ever.
-            Err(refused) => live.read_along(no_keys(cluster, query.key_prefix, refused)),
+            Err(error) => live.attach_channel(key_watch_refusal(cluster, query.key_prefix, error)),
         }
     }
-    let (console, then) = (state.console.clone(), actor.clone());
-    let guard: Guard = Arc::new(move || {
-        let (console, session, then) = (console.clone(), session.clone(), then.clone());
+    let (console, original_actor) = (state.console.clone(), actor.clone());
+    let access_check: AccessCheck = Arc::new(move || {
+        let (console, session, original_actor) = (console.clone(), session.clone(), original_actor.clone());
         Box::pin(async move {
             // A database that is busy for a moment ends nobody's stream; a session that is gone does.
-            let good = session::still_good(&console, &session, &then).await.unwrap_or(true);
-            (!good).then(|| "The session ended; log in again".to_owned())
+            let valid = session::is_still_valid(&console, &session, &original_actor).await.unwrap_or(true);
+            (!valid).then(|| "The session ended; log in again".to_owned())
         })
     });
-    let mut follow = Follow::new(live, &actor, guard, state);
-    follow.sent_views = query.deltas.then(HashMap::new);
-    Ok(answer(follow))
+    let mut event_stream = EventStream::new(live, &actor, access_check, state);
+    event_stream.sent_views = query.deltas.then(HashMap::new);
+    Ok(into_response(event_stream))
 }
 
 /// Says once why a tab hears of no keys.
-fn no_keys(cluster: ClusterId, prefix: Key, refused: CoreError) -> mpsc::Receiver<LiveMessage> {
-    let (told, heard) = mpsc::channel(1);
-    let (changes, missed, problem) = (Vec::new(), String::new(), Problem::from(refused).title);
-    let news = KeyNews { prefix, changes, revision: Wide(0), missed, problem };
+fn key_watch_refusal(cluster: ClusterId, prefix: Key, error: CoreError) -> mpsc::Receiver<LiveMessage> {
+    let (sender, receiver) = mpsc::channel(1);
+    let (changes, missed, problem) = (Vec::new(), String::new(), Problem::from(error).title);
+    let news = KeyWatchEvents { prefix, changes, revision: JsonU64(0), missed, problem };
     // There is room for it, and it stays there when nothing more can come.
-    let _ = told.try_send(LiveMessage::Keys { cluster, news });
-    heard
+    let _ = sender.try_send(LiveMessage::Keys { cluster, news });
+    receiver
 }
 
 /// The events of one operation for a script: how it stands, its output from after `after`, then what happens, until
@@ -141,18 +141,18 @@ pub async fn operation_stream(
     // First listen, then look, so that nothing falls in between.
     let mut live = console.clusters.subscribe(&clusters, state.stop.child_token())?;
     let detail = console.operations.operation(&permit, &operation).await?;
-    let ended = !detail.summary.state.unfinished();
+    let ended = !detail.summary.state.is_unfinished();
     if !ended {
         console.clusters.follow_output(&permit, &mut live, operation.clone(), after).await?;
     }
-    let mut follow = Follow::new(live, actor, token_guard(console, actor, headers), state.clone());
-    follow.about = About::Operation(operation.clone());
-    let now = LiveMessage::Operation { summary: detail.summary, steps: detail.steps, entry: None };
+    let mut event_stream = EventStream::new(live, actor, token_check(console, actor, headers), state.clone());
+    event_stream.topic = StreamTopic::Operation(operation.clone());
+    let current_state = LiveMessage::Operation { summary: detail.summary, steps: detail.steps, entry: None };
     if ended {
-        follow.ready = replay(console, &permit, &operation, after).await?;
+        event_stream.backlog = replay(console, &permit, &operation, after).await?;
     }
-    follow.ready.push_back(now);
-    Ok(answer(follow))
+    event_stream.backlog.push_back(current_state);
+    Ok(into_response(event_stream))
 }
 
 /// The changes below a prefix for a script, as they come, until it hangs up.
@@ -168,19 +168,20 @@ pub async fn key_stream(
     let permit = console.auth.permit::<act::ReadValues>(actor, Scope::Keys(cluster, prefix.0)).await?;
     let mut live = console.clusters.subscribe(&clusters, state.stop.child_token())?;
     console.keys.follow_keys(&permit, &mut live).await?;
-    let mut follow = Follow::new(live, actor, token_guard(console, actor, headers), state.clone());
-    follow.about = About::Keys;
-    Ok(answer(follow))
+    let mut event_stream = EventStream::new(live, actor, token_check(console, actor, headers), state.clone());
+    event_stream.topic = StreamTopic::Keys;
+    Ok(into_response(event_stream))
 }
 
 /// Whether the token that a stream was opened with still stands for what it stood for then.
-fn token_guard(console: &Console, actor: &Actor, headers: &HeaderMap) -> Guard {
+fn token_check(console: &Console, actor: &Actor, headers: &HeaderMap) -> AccessCheck {
     let token = headers.get(http::header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let token = token.and_then(|value| value.split_once(' ')).map(|(_, token)| token.trim().to_owned());
-    let (console, then) = (console.clone(), actor.clone());
+    let (console, original_actor) = (console.clone(), actor.clone());
     Arc::new(move || {
-        let (console, token, then) = (console.clone(), token.clone().unwrap_or_default(), then.clone());
-        Box::pin(async move { console.auth.token_changed(&token, &then).await.unwrap_or_default() })
+        let (console, token, original_actor) =
+            (console.clone(), token.clone().unwrap_or_default(), original_actor.clone());
+        Box::pin(async move { console.auth.token_changed(&token, &original_actor).await.unwrap_or_default() })
     })
 }
 
@@ -206,10 +207,10 @@ pub fn last_event_id(headers: &HeaderMap) -> Option<i64> {
 }
 
 /// Says why a stream must not go on; nothing while it may.
-type Guard = Arc<dyn Fn() -> BoxFuture<'static, Option<String>> + Send + Sync>;
+type AccessCheck = Arc<dyn Fn() -> BoxFuture<'static, Option<String>> + Send + Sync>;
 
 /// What a stream carries besides its first and last words.
-enum About {
+enum StreamTopic {
     /// All that the role may see.
     Everything,
     /// One operation, with which it ends.
@@ -218,63 +219,75 @@ enum About {
     Keys,
 }
 
-struct Follow {
+struct EventStream {
     live: LiveSubscription,
     rights: Rights,
-    guard: Guard,
+    access_check: AccessCheck,
     console: Console,
     /// When what it was opened with ends by itself.
     ends_at: Option<Timestamp>,
     stop: CancellationToken,
     /// Goes out before anything live.
-    ready: VecDeque<LiveMessage>,
-    about: About,
+    backlog: VecDeque<LiveMessage>,
+    topic: StreamTopic,
     recheck: Interval,
-    over: bool,
+    finished: bool,
     /// The last view sent for each cluster. `None` if the client did not ask for deltas.
-    sent_views: Option<HashMap<ClusterId, Arc<Told>>>,
+    sent_views: Option<HashMap<ClusterId, Arc<SerializedMessage>>>,
 }
 
-impl Follow {
-    fn new(live: LiveSubscription, actor: &Actor, guard: Guard, state: AppState) -> Self {
+impl EventStream {
+    fn new(live: LiveSubscription, actor: &Actor, access_check: AccessCheck, state: AppState) -> Self {
         let AppState { console, stop, .. } = state;
-        let (rights, ends_at) = (actor.rights.clone(), actor.ends_at());
-        let mut recheck = interval_at(Instant::now() + RECHECK, RECHECK);
+        let (rights, ends_at) = (actor.rights.clone(), actor.expires_at());
+        let mut recheck = interval_at(Instant::now() + RECHECK_INTERVAL, RECHECK_INTERVAL);
         recheck.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (ready, about) = (VecDeque::new(), About::Everything);
-        Self { live, rights, guard, console, ends_at, stop, ready, about, recheck, over: false, sent_views: None }
+        let (backlog, topic) = (VecDeque::new(), StreamTopic::Everything);
+        Self {
+            live,
+            rights,
+            access_check,
+            console,
+            ends_at,
+            stop,
+            backlog,
+            topic,
+            recheck,
+            finished: false,
+            sent_views: None,
+        }
     }
 
     /// Returns the `delta` event that replaces a cluster view, if the client can apply one.
-    fn delta(&mut self, told: &Arc<Told>) -> Option<Event> {
-        let LiveMessage::Cluster { view } = told.message() else { return None };
-        let previous = self.sent_views.as_mut()?.insert(view.id.clone(), told.clone())?;
-        Some(Event::default().event("delta").data(told.delta_from(&previous)?))
+    fn delta(&mut self, shared: &Arc<SerializedMessage>) -> Option<Event> {
+        let LiveMessage::Cluster { view } = shared.message() else { return None };
+        let previous = self.sent_views.as_mut()?.insert(view.id.clone(), shared.clone())?;
+        Some(Event::default().event("delta").data(shared.delta_from(&previous)?))
     }
 
     /// The last word of a stream that must not go on; none while it may.
-    async fn goodbye(&mut self) -> Option<Arc<Told>> {
-        let reason = (self.guard)().await?;
-        self.over = true;
-        Some(Told::new(LiveMessage::Goodbye { reason }))
+    async fn goodbye(&mut self) -> Option<Arc<SerializedMessage>> {
+        let reason = (self.access_check)().await?;
+        self.finished = true;
+        Some(SerializedMessage::new(LiveMessage::Goodbye { reason }))
     }
 
     /// Whether the moment has come at which it ends by itself.
-    fn at_end(&self) -> bool {
+    fn is_expired(&self) -> bool {
         self.ends_at.is_some_and(|end| self.console.now() >= end)
     }
 
     /// The next message; none when the stream is over.
-    async fn next(&mut self) -> Option<Arc<Told>> {
-        while !self.over {
-            if let Some(message) = self.ready.pop_front() {
-                self.over = self.is_last(&message);
-                return Some(Told::new(message));
+    async fn next(&mut self) -> Option<Arc<SerializedMessage>> {
+        while !self.finished {
+            if let Some(message) = self.backlog.pop_front() {
+                self.finished = self.is_last(&message);
+                return Some(SerializedMessage::new(message));
             }
             tokio::select! {
                 biased;
                 () = self.stop.cancelled() => {
-                    self.over = true;
+                    self.finished = true;
                     return None;
                 }
                 _ = self.recheck.tick() => {
@@ -282,12 +295,12 @@ impl Follow {
                         return Some(goodbye);
                     }
                 }
-                told = self.live.next_told() => match told {
+                shared = self.live.next_serialized() => match shared {
                     None => return None,
-                    Some(_) if self.at_end() => return self.goodbye().await,
-                    Some(told) if self.wanted(told.message()) => {
-                        self.over = self.is_last(told.message());
-                        return Some(told);
+                    Some(_) if self.is_expired() => return self.goodbye().await,
+                    Some(shared) if self.should_send(shared.message()) => {
+                        self.finished = self.is_last(shared.message());
+                        return Some(shared);
                     }
                     Some(_) => {}
                 },
@@ -296,23 +309,23 @@ impl Follow {
         None
     }
 
-    fn wanted(&self, message: &LiveMessage) -> bool {
-        let allowed = self.rights.allows(action_of(message), &scope_of(message));
-        let about = match (&self.about, message) {
-            (About::Everything, _) | (_, LiveMessage::Hello { .. } | LiveMessage::Goodbye { .. }) => true,
-            (About::Operation(only), LiveMessage::Operation { summary, .. }) => summary.id == *only,
-            (About::Operation(only), LiveMessage::Output { operation, .. }) => operation == only,
-            (About::Keys, LiveMessage::Keys { .. }) => true,
+    fn should_send(&self, message: &LiveMessage) -> bool {
+        let allowed = self.rights.allows(required_action(message), &scope_of(message));
+        let on_topic = match (&self.topic, message) {
+            (StreamTopic::Everything, _) | (_, LiveMessage::Hello { .. } | LiveMessage::Goodbye { .. }) => true,
+            (StreamTopic::Operation(id), LiveMessage::Operation { summary, .. }) => summary.id == *id,
+            (StreamTopic::Operation(id), LiveMessage::Output { operation, .. }) => operation == id,
+            (StreamTopic::Keys, LiveMessage::Keys { .. }) => true,
             _ => false,
         };
-        allowed && about
+        allowed && on_topic
     }
 
     fn is_last(&self, message: &LiveMessage) -> bool {
         match message {
             LiveMessage::Goodbye { .. } => true,
             LiveMessage::Operation { summary, .. } => {
-                matches!(self.about, About::Operation(_)) && !summary.state.unfinished()
+                matches!(self.topic, StreamTopic::Operation(_)) && !summary.state.is_unfinished()
             }
             _ => false,
         }
@@ -329,7 +342,7 @@ fn scope_of(message: &LiveMessage) -> Scope {
         LiveMessage::ClusterEvent { event } => Some(&event.cluster),
         LiveMessage::Operation { summary, .. } => summary.cluster.as_ref(),
         LiveMessage::Approval { request } => Some(&request.cluster),
-        LiveMessage::Snapshot { snapshot } => snapshot.whose(),
+        LiveMessage::Snapshot { snapshot } => snapshot.owning_cluster(),
         // Output comes to whoever got a permit for its operation; the others hold an id and nothing else.
         LiveMessage::Output { .. }
         | LiveMessage::HostChanged { .. }
@@ -344,7 +357,7 @@ fn scope_of(message: &LiveMessage) -> Scope {
 }
 
 /// What one has to be allowed to do to see a message.
-fn action_of(message: &LiveMessage) -> Action {
+fn required_action(message: &LiveMessage) -> Action {
     match message {
         LiveMessage::Operation { .. } | LiveMessage::Output { .. } | LiveMessage::Approval { .. } => {
             Action::ViewOperations
@@ -365,30 +378,30 @@ fn action_of(message: &LiveMessage) -> Action {
     }
 }
 
-fn answer(follow: Follow) -> Response {
-    let counted = crate::metrics::OpenStream::new();
-    let events = stream::unfold((follow, counted), |(mut follow, counted)| async move {
-        let told = follow.next().await?;
-        let event = follow.delta(&told).unwrap_or_else(|| event(&told));
-        Some((Ok::<_, Infallible>(event), (follow, counted)))
+fn into_response(event_stream: EventStream) -> Response {
+    let gauge_guard = crate::metrics::OpenStream::new();
+    let events = stream::unfold((event_stream, gauge_guard), |(mut event_stream, gauge_guard)| async move {
+        let shared = event_stream.next().await?;
+        let event = event_stream.delta(&shared).unwrap_or_else(|| sse_event(&shared));
+        Some((Ok::<_, Infallible>(event), (event_stream, gauge_guard)))
     });
-    sse(gathered(events))
+    sse(batched(events))
 }
 
 /// The same events in fewer writes: one for each view of hundreds of clusters to each tab is most of what a console does then. The first
 /// after a silence does not wait.
-fn gathered<T: Send + 'static>(events: impl Stream<Item = T> + Send + 'static) -> impl Stream<Item = T> {
-    let (told, mut heard) = mpsc::channel(GATHERED);
+fn batched<T: Send + 'static>(events: impl Stream<Item = T> + Send + 'static) -> impl Stream<Item = T> {
+    let (sender, mut receiver) = mpsc::channel(MAX_BATCH_SIZE);
     // A task of its own, which waits between events only: a client that stalls must not keep a read of the database halfway.
     tokio::spawn(async move {
         tokio::select! {
-            () = told.closed() => {}
-            () = events.for_each(|event| told.send(event).map(drop)) => {}
+            () = sender.closed() => {}
+            () = events.for_each(|event| sender.send(event).map(drop)) => {}
         }
     });
-    let pause = || stream::once(sleep(GATHER)).filter_map(|()| std::future::ready(None));
-    let ready = stream::poll_fn(move |context| heard.poll_recv(context)).ready_chunks(GATHERED);
-    ready.flat_map(move |some| stream::iter(some).chain(pause()))
+    let pause = || stream::once(sleep(BATCH_DELAY)).filter_map(|()| std::future::ready(None));
+    let batches = stream::poll_fn(move |context| receiver.poll_recv(context)).ready_chunks(MAX_BATCH_SIZE);
+    batches.flat_map(move |batch| stream::iter(batch).chain(pause()))
 }
 
 fn sse(events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static) -> Response {
@@ -399,10 +412,10 @@ fn sse(events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static) -
     response
 }
 
-fn event(told: &Told) -> Event {
-    let (name, text) = told.text();
+fn sse_event(shared: &SerializedMessage) -> Event {
+    let (name, text) = shared.text();
     let event = Event::default().event(name).data(text);
-    match told.message() {
+    match shared.message() {
         // Only output is replayed, so only output moves the id that a browser sends back.
         LiveMessage::Output { lines, .. } => match lines.last() {
             Some(line) => event.id(line.seq.to_string()),
@@ -415,41 +428,47 @@ fn event(told: &Told) -> Event {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{ClusterRole, Role, RoleIn, keys::KeyRule};
+    use quorate_domain::{ClusterRole, Role, RoleAssignment, keys::KeyRule};
 
-    fn news(cluster: ClusterId) -> LiveMessage {
+    fn key_message(cluster: ClusterId) -> LiveMessage {
         let (prefix, missed, problem) = (Key::default(), String::new(), String::new());
-        LiveMessage::Keys { cluster, news: KeyNews { prefix, changes: Vec::new(), revision: Wide(5), missed, problem } }
+        LiveMessage::Keys {
+            cluster,
+            news: KeyWatchEvents { prefix, changes: Vec::new(), revision: JsonU64(5), missed, problem },
+        }
     }
 
     #[tokio::test]
-    async fn gathered_events_keep_their_order_and_end_with_their_reader() {
-        let all: Vec<usize> = (0..GATHERED * 3).collect();
-        assert_eq!(gathered(stream::iter(all.clone())).collect::<Vec<_>>().await, all);
-        let (mut source, silent) = tokio::sync::oneshot::channel::<()>();
-        drop(gathered(stream::once(silent)));
+    async fn batching_keeps_order_and_stops_when_the_reader_is_dropped() {
+        let all: Vec<usize> = (0..MAX_BATCH_SIZE * 3).collect();
+        assert_eq!(batched(stream::iter(all.clone())).collect::<Vec<_>>().await, all);
+        let (mut source, pending) = tokio::sync::oneshot::channel::<()>();
+        drop(batched(stream::once(pending)));
         source.closed().await;
         assert!(source.send(()).is_err());
     }
 
     #[test]
-    fn whoever_follows_keys_by_a_rule_is_told_of_them_whatever_the_role() {
-        let message = news(ClusterId::from_random([1; 10]));
+    fn key_events_reach_a_viewer_with_or_without_key_rules() {
+        let message = key_message(ClusterId::from_random([1; 10]));
         let rule = KeyRule { read: true, prefix: Key::raw("/app/"), ..KeyRule::default() };
-        for rights in [Rights::of(Role::Viewer), Rights { key_rules: vec![rule.clone()], ..Rights::of(Role::Viewer) }] {
-            assert!(rights.allows(action_of(&message), &scope_of(&message)));
+        for rights in [
+            Rights::from_role(Role::Viewer),
+            Rights { key_rules: vec![rule.clone()], ..Rights::from_role(Role::Viewer) },
+        ] {
+            assert!(rights.allows(required_action(&message), &scope_of(&message)));
         }
     }
 
     #[test]
-    fn nothing_is_told_of_a_cluster_that_is_not_seen() {
+    fn events_of_a_hidden_cluster_are_not_sent() {
         let cluster = ClusterId::from_random([1; 10]);
-        let clusters = vec![RoleIn { cluster: cluster.clone(), role: ClusterRole::None }];
-        let rights = Rights { clusters, ..Rights::of(Role::Admin) };
-        for message in [LiveMessage::ClusterGone { cluster: cluster.clone() }, news(cluster)] {
-            assert!(!rights.allows(action_of(&message), &scope_of(&message)));
+        let clusters = vec![RoleAssignment { cluster: cluster.clone(), role: ClusterRole::None }];
+        let rights = Rights { clusters, ..Rights::from_role(Role::Admin) };
+        for message in [LiveMessage::ClusterGone { cluster: cluster.clone() }, key_message(cluster)] {
+            assert!(!rights.allows(required_action(&message), &scope_of(&message)));
         }
         let other = LiveMessage::ClusterGone { cluster: ClusterId::from_random([2; 10]) };
-        assert!(rights.allows(action_of(&other), &scope_of(&other)));
+        assert!(rights.allows(required_action(&other), &scope_of(&other)));
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::{
     api::{caller, problem::ApiProblem},
-    http::peer::{Source, source_in},
+    http::peer::{ClientAddress, client_address},
     state::AppState,
 };
 use axum::{
@@ -22,8 +22,8 @@ pub async fn healthz() -> &'static str {
 
 /// The database can be read and written.
 pub async fn readyz(State(state): State<AppState>) -> Response {
-    let read = tokio::time::timeout(Duration::from_secs(2), state.console.ready()).await;
-    match read {
+    let result = tokio::time::timeout(Duration::from_secs(2), state.console.ready()).await;
+    match result {
         Ok(Ok(_)) if !state.stop.is_cancelled() => "ok\n".into_response(),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n").into_response(),
     }
@@ -31,17 +31,17 @@ pub async fn readyz(State(state): State<AppState>) -> Response {
 
 /// The console's own counters and what it knows of every cluster, in Prometheus' text form; from memory.
 pub async fn metrics(State(state): State<AppState>, request: Request) -> Result<Response, ApiProblem> {
-    let local = request.extensions().get::<Source>().is_some_and(|source| source.0.is_loopback());
-    let (headers, source) = (request.headers().clone(), source_in(request.extensions()));
+    let local = request.extensions().get::<ClientAddress>().is_some_and(|source| source.0.is_loopback());
+    let (headers, source) = (request.headers().clone(), client_address(request.extensions()));
     drop(request);
     let proxied = headers.contains_key("x-forwarded-for") || headers.contains_key("forwarded");
     let permit = if local && !proxied {
         None
     } else {
-        let actor = caller::bearer(&state, &headers, &source).await?;
+        let actor = caller::authenticate_bearer(&state, &headers, &source).await?;
         Some(state.console.auth.permit::<act::ViewClusters>(&actor, Scope::Global).await?)
     };
     let server_metrics = crate::metrics::metrics().render();
-    let text = server_metrics + &state.console.exposition(permit.as_ref())?;
+    let text = server_metrics + &state.console.render_metrics(permit.as_ref())?;
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response())
 }

@@ -3,8 +3,8 @@
 
 use crate::{
     assets,
-    http::{headers::CspNonce, peer::source_in},
-    session::{Port, SessionActor},
+    http::{headers::CspNonce, peer::client_address},
+    session::{SessionActor, SessionHandle},
     state::AppState,
 };
 use axum::{Router, extract::Request, response::Response};
@@ -20,7 +20,7 @@ use quorate_app::{
     session::{RequestContext, SessionPort},
     shell,
 };
-use quorate_core::{Halfway, KnownBrowser, LoggedIn};
+use quorate_core::{KnownBrowser, LoggedIn, PendingLogin};
 use quorate_domain::{Problem, SessionId, Timestamp};
 use std::sync::{Arc, OnceLock};
 
@@ -35,11 +35,11 @@ pub fn router(state: &AppState) -> Router {
         let options = options.clone();
         move || shell(options.clone())
     };
-    let missing = render_app_async_with_context(context.clone(), page.clone());
+    let render_fallback = render_app_async_with_context(context.clone(), page.clone());
     Router::<LeptosOptions>::new()
         .leptos_routes_with_context(&options, routes(), context, page)
         .fallback(move |request: Request| {
-            let rendered = missing(request);
+            let rendered = render_fallback(request);
             async move { not_found(rendered.await) }
         })
         .with_state(options)
@@ -67,46 +67,46 @@ fn provide(state: &AppState) {
         provide_context(Nonce::from_value(nonce.as_str()));
     }
     provide_context(PartFiles(assets::part_files));
-    let Some(port) = Port::of(&parts, state.console.clone()) else { return };
+    let Some(session) = SessionHandle::from_parts(&parts, state.console.clone()) else { return };
     quorate_app::session::provide(RequestContext {
         console: state.console.clone(),
         actor: extensions.get::<SessionActor>().and_then(|actor| actor.0.clone()),
-        session: Arc::new(port),
-        source: source_in(extensions),
+        session: Arc::new(session),
+        source: client_address(extensions),
     });
 }
 
 #[async_trait::async_trait]
-impl SessionPort for Port {
-    async fn log_in(&self, who: LoggedIn) -> Result<(), Problem> {
-        self.begin(who).await
+impl SessionPort for SessionHandle {
+    async fn log_in(&self, user: LoggedIn) -> Result<(), Problem> {
+        self.start(user).await
     }
 
-    async fn wait_halfway(&self, halfway: Halfway) -> Result<(), Problem> {
-        self.begin_halfway(halfway).await
+    async fn set_pending_login(&self, pending: PendingLogin) -> Result<(), Problem> {
+        self.start_pending_login(pending).await
     }
 
-    fn halfway(&self) -> Option<Halfway> {
-        Port::halfway(self)
+    fn pending_login(&self) -> Option<PendingLogin> {
+        SessionHandle::pending_login(self)
     }
 
-    async fn refused(&self) -> Result<Option<Problem>, Problem> {
-        Port::refused(self).await
+    async fn sso_error(&self) -> Result<Option<Problem>, Problem> {
+        SessionHandle::sso_error(self).await
     }
 
-    async fn known(&self) -> Result<Option<KnownBrowser>, Problem> {
-        Port::known(self).await
+    async fn known_browser(&self) -> Result<Option<KnownBrowser>, Problem> {
+        SessionHandle::known_browser(self).await
     }
 
-    fn listed(&self) -> Option<SessionId> {
-        Port::listed(self)
+    fn public_id(&self) -> Option<SessionId> {
+        SessionHandle::public_id(self)
     }
 
     async fn log_out(&self) -> Result<(), Problem> {
         self.end().await
     }
 
-    async fn reauthenticated(&self, until: Timestamp) -> Result<(), Problem> {
-        self.note_reauthenticated(until).await
+    async fn set_reauthenticated(&self, until: Timestamp) -> Result<(), Problem> {
+        self.record_reauthentication(until).await
     }
 }

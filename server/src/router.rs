@@ -19,7 +19,7 @@ use axum::{
 use http::{Method, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use quorate_domain::{Problem, ProblemKind, keys::FILE_MAX};
+use quorate_domain::{Problem, ProblemKind, keys::MAX_FILE_BYTES};
 use std::time::Duration;
 
 /// The largest body of any request but those that carry values or bring a file of keys.
@@ -30,56 +30,56 @@ const VALUE_BODY_LIMIT: usize = 16 << 20;
 /// The largest body of a merge: three escaped texts of `MERGE_MAX` bytes.
 const MERGE_BODY_LIMIT: usize = 12 << 20;
 /// The largest body that brings a file; more than a file may have, so that whoever reads it says what is wrong.
-const FILE_BODY_LIMIT: usize = FILE_MAX as usize + (1 << 20);
+const FILE_BODY_LIMIT: usize = MAX_FILE_BYTES as usize + (1 << 20);
 /// A refused body of no more than this is read all the same: whoever is still sending hears the answer only then.
-const DRAINED: usize = 2 * VALUE_BODY_LIMIT;
-const DRAINING: Duration = Duration::from_secs(10);
+const MAX_DRAIN_BYTES: usize = 2 * VALUE_BODY_LIMIT;
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest a page, a server function or an API call may take; checks of many hosts are the slowest. Files that come in
 /// take as long as their bytes keep coming.
-const TIMEOUT: Duration = Duration::from_secs(90);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Server functions for those who are not logged in (yet).
-const OPEN_RPC: [&str; 6] =
+const PUBLIC_RPC: [&str; 6] =
     ["/rpc/login", "/rpc/login_offer", "/rpc/setup", "/rpc/invite", "/rpc/setup_needed", "/rpc/session"];
 /// Server functions for those whose login is halfway.
-const HALFWAY_RPC: [&str; 3] = ["/rpc/finish_login", "/rpc/begin_enrolment", "/rpc/finish_enrolment"];
+const PENDING_LOGIN_RPC: [&str; 3] = ["/rpc/finish_login", "/rpc/begin_enrolment", "/rpc/finish_enrolment"];
 
 /// The page that asks for a code of the second factor.
-const CODE: &str = "/login/code";
+const CODE_PAGE: &str = "/login/code";
 /// The page that makes a second factor.
-const ENROL: &str = "/login/enrol";
+const ENROL_PAGE: &str = "/login/enrol";
 
 /// The whole site.
 pub fn build(state: &AppState) -> Router {
-    let https = state.site.public_url.https();
+    let https = state.peer_policy.public_url.is_https();
     let browser = pages::router(state)
         .merge(transfers::router(state))
         .merge(sign_on::router(state))
-        .layer(middleware::from_fn(end_in_time))
-        .merge(Router::new().route("/events", routing::get(events::tab)).with_state(state.clone()))
-        .layer(middleware::from_fn_with_state(state.clone(), gate))
+        .layer(middleware::from_fn(enforce_timeout))
+        .merge(Router::new().route("/events", routing::get(events::tab_stream)).with_state(state.clone()))
+        .layer(middleware::from_fn_with_state(state.clone(), require_login))
         .layer(middleware::from_fn_with_state(state.clone(), session::load))
-        .layer(session::layer(state.console.clone(), &state.site.public_url))
-        .layer(middleware::from_fn_with_state(state.site.public_url.clone(), session::jar::carry))
+        .layer(session::layer(state.console.clone(), &state.peer_policy.public_url))
+        .layer(middleware::from_fn_with_state(state.peer_policy.public_url.clone(), session::jar::apply_cookies))
         .layer(middleware::from_fn(csrf::check))
         .layer(middleware::from_fn(static_files));
-    let plain = Router::new()
+    let cookieless = Router::new()
         .route("/healthz", routing::get(health::healthz))
         .route("/readyz", routing::get(health::readyz))
         .route("/metrics", routing::get(health::metrics))
-        .merge(api::router(state).layer(middleware::from_fn(end_in_time)))
+        .merge(api::router(state).layer(middleware::from_fn(enforce_timeout)))
         .with_state(state.clone());
     Router::new()
-        .merge(plain)
-        .route("/api/{*rest}", routing::any(no_such_operation))
+        .merge(cookieless)
+        .route("/api/{*rest}", routing::any(api_not_found))
         .fallback_service(browser)
         .layer(DefaultBodyLimit::disable())
         .layer(middleware::from_fn(limit_body))
         .layer(middleware::from_fn(api_problems))
-        .layer(middleware::from_fn_with_state(state.site.clone(), peer::check))
+        .layer(middleware::from_fn_with_state(state.peer_policy.clone(), peer::check))
         .layer(middleware::from_fn_with_state(https, headers::add))
         .layer(middleware::from_fn(crate::metrics::count_request))
-        .layer(middleware::from_fn(log))
+        .layer(middleware::from_fn(log_request))
 }
 
 fn writes_a_value(path: &str) -> bool {
@@ -94,19 +94,19 @@ fn body_limit(path: &str) -> usize {
     match path {
         path if merges_values(path) => MERGE_BODY_LIMIT,
         path if writes_a_value(path) => VALUE_BODY_LIMIT,
-        path if transfers::files::brings_a_file(path) => FILE_BODY_LIMIT,
+        path if transfers::files::is_key_file_upload(path) => FILE_BODY_LIMIT,
         // Its vault's budget and disk bound it.
-        path if transfers::snapshots::brings_a_snapshot(path) => usize::MAX,
+        path if transfers::snapshots::is_snapshot_upload(path) => usize::MAX,
         _ => BODY_LIMIT,
     }
 }
 
-async fn end_in_time(request: Request, next: Next) -> Response {
-    if transfers::brings_a_file(request.uri().path()) {
+async fn enforce_timeout(request: Request, next: Next) -> Response {
+    if transfers::is_upload(request.uri().path()) {
         return next.run(request).await;
     }
-    let answer = tokio::time::timeout(TIMEOUT, next.run(request)).await;
-    answer.unwrap_or_else(|_| StatusCode::GATEWAY_TIMEOUT.into_response())
+    let result = tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await;
+    result.unwrap_or_else(|_| StatusCode::GATEWAY_TIMEOUT.into_response())
 }
 
 /// Reads a body to its end and throws it away.
@@ -116,26 +116,26 @@ async fn drain(mut body: Body) {
 
 /// Refuses a body that says it is too large, and breaks off one that turns out to be.
 async fn limit_body(request: Request, next: Next) -> Response {
-    let most = body_limit(request.uri().path());
+    let limit = body_limit(request.uri().path());
     let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    if let Some(length) = length.filter(|length: &usize| *length > most) {
-        if length <= DRAINED {
-            let _ = tokio::time::timeout(DRAINING, drain(request.into_body())).await;
+    if let Some(length) = length.filter(|length: &usize| *length > limit) {
+        if length <= MAX_DRAIN_BYTES {
+            let _ = tokio::time::timeout(DRAIN_TIMEOUT, drain(request.into_body())).await;
         }
         return StatusCode::PAYLOAD_TOO_LARGE.into_response();
     }
-    next.run(request.map(|body| Body::new(Limited::new(body, most)))).await
+    next.run(request.map(|body| Body::new(Limited::new(body, limit)))).await
 }
 
 async fn api_problems(request: Request, next: Next) -> Response {
     if request.uri().path().starts_with("/api/") {
-        api::problem::complete(request, next).await
+        api::problem::convert_rejections(request, next).await
     } else {
         next.run(request).await
     }
 }
 
-async fn no_such_operation() -> api::problem::ApiProblem {
+async fn api_not_found() -> api::problem::ApiProblem {
     Problem::new(ProblemKind::NotFound, "API route not found; see /api/v1/openapi.json").into()
 }
 
@@ -147,13 +147,13 @@ async fn static_files(request: Request, next: Next) -> Response {
 }
 
 /// Sends whoever may not see a page to where the way in is, and keeps strangers off the server functions.
-async fn gate(State(state): State<AppState>, request: Request, next: Next) -> Response {
-    let known = request.extensions().get::<session::SessionActor>().is_some_and(|actor| actor.0.is_some());
-    let halfway = request.extensions().get::<session::HalfwayIn>().and_then(|halfway| halfway.0.as_ref());
-    let step = halfway.map(|halfway| if halfway.enrol { ENROL } else { CODE });
+async fn require_login(State(state): State<AppState>, request: Request, next: Next) -> Response {
+    let logged_in = request.extensions().get::<session::SessionActor>().is_some_and(|actor| actor.0.is_some());
+    let pending = request.extensions().get::<session::SessionPendingLogin>().and_then(|pending| pending.0.as_ref());
+    let pending_page = pending.map(|pending| if pending.enrol { ENROL_PAGE } else { CODE_PAGE });
     let path = request.uri().path();
     if path.starts_with("/rpc/") {
-        if known || OPEN_RPC.contains(&path) || (step.is_some() && HALFWAY_RPC.contains(&path)) {
+        if logged_in || PUBLIC_RPC.contains(&path) || (pending_page.is_some() && PENDING_LOGIN_RPC.contains(&path)) {
             return next.run(request).await;
         }
         // As the page reads it: the problem itself, not RFC 9457's form of it.
@@ -162,24 +162,31 @@ async fn gate(State(state): State<AppState>, request: Request, next: Next) -> Re
     if path == "/events" || !matches!(*request.method(), Method::GET | Method::HEAD) {
         return next.run(request).await;
     }
-    match way_in(&state, known, step, request.uri()).await {
+    match login_redirect(&state, logged_in, pending_page, request.uri()).await {
         Some(to) => Redirect::to(&to).into_response(),
         None => next.run(request).await,
     }
 }
 
 /// Where `uri` leads instead; `step` is the page of a login that is halfway.
-async fn way_in(state: &AppState, known: bool, step: Option<&str>, uri: &http::Uri) -> Option<String> {
+async fn login_redirect(
+    state: &AppState,
+    logged_in: bool,
+    pending_page: Option<&str>,
+    uri: &http::Uri,
+) -> Option<String> {
     let path = uri.path();
     if !state.is_set_up().await {
         return (path != "/setup").then(|| "/setup".to_owned());
     }
     match path {
-        "/setup" => Some(if known { "/" } else { "/login" }.to_owned()),
-        "/login" => known.then(|| "/".to_owned()),
-        CODE | ENROL => (step != Some(path)).then(|| if known { "/" } else { "/login" }.to_owned()),
+        "/setup" => Some(if logged_in { "/" } else { "/login" }.to_owned()),
+        "/login" => logged_in.then(|| "/".to_owned()),
+        CODE_PAGE | ENROL_PAGE => {
+            (pending_page != Some(path)).then(|| if logged_in { "/" } else { "/login" }.to_owned())
+        }
         "/invite" | sign_on::START | sign_on::CALLBACK => None,
-        _ if known => None,
+        _ if logged_in => None,
         "/" => Some("/login".to_owned()),
         _ => Some(format!("/login?next={}", percent_encoded(uri.path_and_query().map_or(path, |pq| pq.as_str())))),
     }
@@ -191,11 +198,11 @@ pub(crate) fn percent_encoded(text: &str) -> String {
 }
 
 /// Paths only: a query can hold what a person typed.
-async fn log(request: Request, next: Next) -> Response {
+async fn log_request(request: Request, next: Next) -> Response {
     let span = tracing::info_span!("request", method = %request.method(), path = request.uri().path());
-    let began = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     let response = tracing::Instrument::instrument(next.run(request), span.clone()).await;
-    let millis = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let millis = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
     tracing::debug!(parent: &span, status = response.status().as_u16(), millis, "request completed");
     response
 }

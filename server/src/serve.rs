@@ -2,7 +2,7 @@
 //! no new request is taken, open streams end, and the process is gone within five seconds whatever clients do.
 
 use crate::{
-    http::peer::Site,
+    http::peer::PeerPolicy,
     router,
     settings::{Settings, SettingsError},
     setup_link,
@@ -15,7 +15,7 @@ use quorate_core::{
     config::Config,
     error::{CoreError, chain},
 };
-use quorate_domain::serving::Serving;
+use quorate_domain::serving::ServingInfo;
 use quorate_store::{DataDirLock, MasterKey, Store, StoreError};
 use std::{
     net::SocketAddr,
@@ -30,9 +30,9 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// How long open requests get after the signal.
-const GRACE: Duration = Duration::from_secs(3);
+const GRACE_PERIOD: Duration = Duration::from_secs(3);
 /// How long the console gets to close its connections after that.
-const CLOSE: Duration = Duration::from_millis(1500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Why the console does not start.
 #[derive(Debug, thiserror::Error)]
@@ -74,10 +74,10 @@ pub enum StartError {
     #[error("{0}")]
     Refused(String),
     /// A file that was named on the command line.
-    #[error("{doing} {} failed", path.display())]
+    #[error("{action} {} failed", path.display())]
     File {
         /// What was being done.
-        doing: &'static str,
+        action: &'static str,
         /// Which.
         path: PathBuf,
         /// Why it failed.
@@ -85,10 +85,10 @@ pub enum StartError {
         source: std::io::Error,
     },
     /// Something of the operating system's.
-    #[error("{what}")]
+    #[error("{context}")]
     System {
         /// What was being done.
-        what: &'static str,
+        context: &'static str,
         /// Why it failed.
         #[source]
         source: std::io::Error,
@@ -99,11 +99,11 @@ pub enum StartError {
 ///
 /// # Errors
 /// It cannot be made or is no directory.
-pub fn prepare(data_dir: &Path) -> Result<(), StartError> {
+pub fn create_data_dir(data_dir: &Path) -> Result<(), StartError> {
     use std::os::unix::fs::DirBuilderExt;
-    let failed = |source| StartError::DataDir { path: data_dir.to_owned(), source };
+    let io_error = |source| StartError::DataDir { path: data_dir.to_owned(), source };
     if !data_dir.is_dir() {
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(data_dir).map_err(failed)?;
+        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(data_dir).map_err(io_error)?;
     }
     Ok(())
 }
@@ -112,12 +112,12 @@ pub fn prepare(data_dir: &Path) -> Result<(), StartError> {
 ///
 /// # Errors
 /// Missing or wrong master key, a database that is locked, read-only or broken.
-pub async fn open(settings: &Settings) -> Result<Store, StartError> {
+pub async fn open_store(settings: &Settings) -> Result<Store, StartError> {
     let data_dir = &settings.data_dir;
-    prepare(data_dir)?;
+    create_data_dir(data_dir)?;
     let key = MasterKey::load_or_create(data_dir, key_file(settings).as_deref())?;
     let store = Store::open(data_dir, key).await?;
-    store.chain_older_audit(SystemClock.now()).await?;
+    store.backfill_audit_hashes(SystemClock.now()).await?;
     Ok(store)
 }
 
@@ -130,9 +130,9 @@ pub fn key_file(settings: &Settings) -> Option<PathBuf> {
 ///
 /// # Errors
 /// As [`open`].
-pub(crate) async fn open_as_it_is(settings: &Settings) -> Result<Store, StartError> {
+pub(crate) async fn open_unmigrated(settings: &Settings) -> Result<Store, StartError> {
     let key = MasterKey::load(&settings.data_dir, key_file(settings).as_deref())?;
-    Ok(Store::open_as_it_is(&settings.data_dir, key).await?)
+    Ok(Store::open_without_migrating(&settings.data_dir, key).await?)
 }
 
 /// The master key as a systemd credential (`LoadCredential=quorate-master-key:…`), if there is one.
@@ -161,8 +161,8 @@ fn config(settings: &Settings) -> Config {
 
 /// Only debug builds can be told to die.
 fn crash_point() -> Option<u32> {
-    let given = std::env::var("QUORATE_TEST_ABORT_AFTER_LOG_ENTRIES").ok()?;
-    cfg!(debug_assertions).then(|| given.parse().ok()).flatten()
+    let value = std::env::var("QUORATE_TEST_ABORT_AFTER_LOG_ENTRIES").ok()?;
+    cfg!(debug_assertions).then(|| value.parse().ok()).flatten()
 }
 
 /// Takes a data directory for one `serve`.
@@ -170,7 +170,7 @@ fn crash_point() -> Option<u32> {
 /// # Errors
 /// Another one has it, or it cannot be made.
 pub fn lock(data_dir: &Path) -> Result<DataDirLock, StartError> {
-    prepare(data_dir)?;
+    create_data_dir(data_dir)?;
     Ok(DataDirLock::acquire(data_dir)?)
 }
 
@@ -181,16 +181,19 @@ pub fn lock(data_dir: &Path) -> Result<DataDirLock, StartError> {
 pub async fn serve(settings: Settings) -> Result<(), StartError> {
     // Certificates that cannot be served are said before anything is begun.
     certificates(&settings)?;
-    let store = open(&settings).await?;
+    let store = open_store(&settings).await?;
     // Without systemd credentials, the key is in a directory that the service cannot write to.
-    if let Err(error) = store.forget_old_key() {
-        tracing::warn!(error = told(&error.into()), "cannot delete the previous master key; delete it manually");
+    if let Err(error) = store.delete_old_key() {
+        tracing::warn!(
+            error = error_message(&error.into()),
+            "cannot delete the previous master key; delete it manually"
+        );
     }
     let listener = listen(settings.listen).await?;
     let mut config = config(&settings);
     config.audit_sinks = settings.audit_sinks()?;
     let console = Console::new(store, Arc::new(SystemClock), config);
-    console.bring_up().await?;
+    console.start().await?;
     let stop = CancellationToken::new();
     let on_signal = stop.clone();
     let mut signals = Signals::new()?;
@@ -204,7 +207,7 @@ pub async fn serve(settings: Settings) -> Result<(), StartError> {
     });
     let url = settings.public_url();
     tracing::info!(listen = %settings.listen, %url, data_dir = %settings.data_dir.display(), "console started");
-    tokio::spawn(setup_link::keep_shown(console.clone(), url, settings.data_dir.clone(), stop.clone()));
+    tokio::spawn(setup_link::publish_until_set_up(console.clone(), url, settings.data_dir.clone(), stop.clone()));
     run(listener, console, &settings, stop).await
 }
 
@@ -219,54 +222,54 @@ pub async fn run(
     stop: CancellationToken,
 ) -> Result<(), StartError> {
     let url = settings.public_url();
-    let listener = dress(listener, &console, settings, &stop)?;
+    let listener = wrap_listener(listener, &console, settings, &stop)?;
     let trusted = settings.trusted_proxy.clone().into();
-    let site = Site { public_url: url, trusted, open: settings.tls()?.is_some() };
-    let state = AppState::new(console.clone(), site, stop.clone());
+    let policy = PeerPolicy { public_url: url, trusted_proxies: trusted, serves_tls: settings.tls()?.is_some() };
+    let state = AppState::new(console.clone(), policy, stop.clone());
     let app = router::build(&state).into_make_service_with_connect_info::<Peer>();
     let server = axum::serve(listener, app).with_graceful_shutdown(stop.clone().cancelled_owned());
     let deadline = async {
         stop.cancelled().await;
-        tokio::time::sleep(GRACE).await;
+        tokio::time::sleep(GRACE_PERIOD).await;
     };
-    let ended = tokio::select! {
-        ended = server => ended,
+    let result = tokio::select! {
+        result = server => result,
         () = deadline => {
             tracing::warn!("aborting requests that did not finish before the shutdown timeout");
             Ok(())
         }
     };
-    if tokio::time::timeout(CLOSE, console.stop()).await.is_err() {
+    if tokio::time::timeout(CLOSE_TIMEOUT, console.stop()).await.is_err() {
         tracing::warn!("timed out closing host connections");
     }
-    ended.map_err(|source| StartError::System { what: "the listener failed", source })
+    result.map_err(|source| StartError::System { context: "the listener failed", source })
 }
 
 /// The certificates that are served; none in the clear.
 fn certificates(settings: &Settings) -> Result<Option<Arc<Certificates>>, StartError> {
     let Some(tls) = settings.tls()? else { return Ok(None) };
-    prepare(&settings.data_dir)?;
+    create_data_dir(&settings.data_dir)?;
     Ok(Some(Arc::new(Certificates::open(&tls, &settings.data_dir, &settings.public_url(), SystemClock.now())?)))
 }
 
 /// The listener as the settings want it: in the clear, or with a certificate that is kept fresh.
-fn dress(
+fn wrap_listener(
     listener: TcpListener,
     console: &Console,
     settings: &Settings,
     stop: &CancellationToken,
 ) -> Result<tls::Listener, StartError> {
-    let failed = |source| StartError::System { what: "cannot get the listener's address", source };
+    let io_error = |source| StartError::System { context: "cannot get the listener's address", source };
     let url = settings.public_url();
     let Some(certificates) = certificates(settings)? else {
-        console.auth.note_serving(Serving { url: url.to_string(), certificate: None });
-        return tls::Listener::plain(listener).map_err(failed);
+        console.auth.set_serving(ServingInfo { url: url.to_string(), certificate: None });
+        return tls::Listener::plain(listener).map_err(io_error);
     };
     let config = certificates.config()?;
-    let keep = Arc::clone(&certificates).keep_fresh(console.clone(), url.clone());
+    let reload_task = Arc::clone(&certificates).auto_reload(console.clone(), url.clone());
     certificates.announce(console, &url);
-    tokio::spawn(stop.clone().run_until_cancelled_owned(keep));
-    tls::Listener::tls(listener, config, url.to_string()).map_err(failed)
+    tokio::spawn(stop.clone().run_until_cancelled_owned(reload_task));
+    tls::Listener::tls(listener, config, url.to_string()).map_err(io_error)
 }
 
 async fn listen(address: SocketAddr) -> Result<TcpListener, StartError> {
@@ -283,10 +286,10 @@ struct Signals {
 
 impl Signals {
     fn new() -> Result<Self, StartError> {
-        let failed = |source| StartError::System { what: "cannot install signal handlers", source };
+        let io_error = |source| StartError::System { context: "cannot install signal handlers", source };
         Ok(Self {
-            interrupt: signal(SignalKind::interrupt()).map_err(failed)?,
-            terminate: signal(SignalKind::terminate()).map_err(failed)?,
+            interrupt: signal(SignalKind::interrupt()).map_err(io_error)?,
+            terminate: signal(SignalKind::terminate()).map_err(io_error)?,
         })
     }
 
@@ -299,7 +302,7 @@ impl Signals {
 }
 
 /// An error for the terminal: all its causes, and what to do where that is known.
-pub fn told(error: &StartError) -> String {
+pub fn error_message(error: &StartError) -> String {
     match error {
         StartError::Core(CoreError::Problem(problem)) if !problem.detail.is_empty() => {
             format!("{}. {}", problem.title, problem.detail)

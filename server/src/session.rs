@@ -9,7 +9,7 @@ pub mod store;
 
 use crate::{
     api::problem::ApiProblem,
-    http::{peer::source_in, public_url::PublicUrl},
+    http::{peer::client_address, public_url::PublicUrl},
     state::AppState,
 };
 use axum::{
@@ -18,22 +18,22 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use http::header;
-use jar::{Jar, Kept};
+use jar::{CookieKind, Jar};
 use quorate_core::{
-    Console, Halfway, KnownBrowser, LoggedIn, OidcAttempt, actor::Actor, auth::sessions::browser_words,
+    Console, KnownBrowser, LoggedIn, OidcAttempt, PendingLogin, actor::Actor, auth::sessions::describe_user_agent,
     error::CoreError,
 };
 use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp, UserId};
 use serde::{Deserialize, Serialize};
-use store::Sessions;
+use store::DbSessionStore;
 use tower_sessions::{Expiry, Session, SessionManagerLayer, cookie::SameSite};
 
 /// How long a session lives without a request.
-pub const IDLE_MILLIS: i64 = 30 * 60 * 1000;
+pub const IDLE_TIMEOUT_MILLIS: i64 = 30 * 60 * 1000;
 /// How long a session lives at most.
-pub const ABSOLUTE_MILLIS: i64 = 12 * 60 * 60 * 1000;
+pub const MAX_LIFETIME_MILLIS: i64 = 12 * 60 * 60 * 1000;
 /// The last request is written down at most this often.
-const SEEN_GRAIN_MILLIS: u64 = 60_000;
+const ACTIVITY_INTERVAL_MILLIS: u64 = 60_000;
 /// Open pages repeat these requests without the user, so they do not postpone the idle timeout.
 const BACKGROUND_PATHS: [&str; 6] = [
     "/events",
@@ -44,11 +44,11 @@ const BACKGROUND_PATHS: [&str; 6] = [
     "/rpc/list_clusters",
 ];
 /// The key of a login in a session's data.
-pub(crate) const KEY: &str = "login";
+pub(crate) const LOGIN_KEY: &str = "login";
 /// The key of a login that is halfway; never beside the other one.
-const HALFWAY: &str = "halfway";
+const PENDING_LOGIN_KEY: &str = "halfway";
 /// The most characters of the words for why a login failed that a browser keeps.
-const REFUSAL_MAX: usize = 500;
+const MAX_ERROR_CHARS: usize = 500;
 
 /// The cookie's name over TLS: browsers take it from this very host over TLS only.
 pub const SECURE_COOKIE: &str = "__Host-quorate";
@@ -60,15 +60,18 @@ pub const PLAIN_COOKIE: &str = "quorate-";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Login {
     /// What lists and streams know it by, whatever its id is.
-    pub listed: SessionId,
+    #[serde(rename = "listed")]
+    pub public_id: SessionId,
     /// Whose it is.
     pub user: UserId,
     /// Ends with the user's epoch.
     pub auth_epoch: i64,
     /// When the login was.
-    pub born: Timestamp,
+    #[serde(rename = "born")]
+    pub logged_in_at: Timestamp,
     /// Last request, by the grain.
-    pub seen: Timestamp,
+    #[serde(rename = "seen")]
+    pub last_seen: Timestamp,
     /// Until when the password counts as given again.
     pub reauthenticated_until: Option<Timestamp>,
     /// Where the login came from.
@@ -81,11 +84,11 @@ pub struct Login {
 
 /// The login that is halfway behind the cookie of this request, if any.
 #[derive(Clone, Debug)]
-pub struct HalfwayIn(pub Option<Halfway>);
+pub struct SessionPendingLogin(pub Option<PendingLogin>);
 
 /// What lists call the session of this request, if somebody is logged in.
 #[derive(Clone, Debug)]
-pub struct ListedIn(pub Option<SessionId>);
+pub struct PublicSessionId(pub Option<SessionId>);
 
 /// The actor behind the cookie of this request, if any.
 #[derive(Clone, Debug)]
@@ -96,7 +99,7 @@ impl SessionActor {
     ///
     /// # Errors
     /// Nobody is logged in.
-    pub fn known(self) -> Result<Actor, Problem> {
+    pub fn require(self) -> Result<Actor, Problem> {
         self.0.ok_or_else(not_logged_in)
     }
 }
@@ -108,10 +111,10 @@ pub fn not_logged_in() -> Problem {
 
 /// The cookie layer. `Lax` and not `Strict`, so that a link to an operation in a chat opens that page instead of the
 /// login; what `Lax` leaves open is closed by `http::csrf`, for reading server functions too.
-pub fn layer(console: Console, url: &PublicUrl) -> SessionManagerLayer<Sessions> {
-    SessionManagerLayer::new(Sessions::new(console))
+pub fn layer(console: Console, url: &PublicUrl) -> SessionManagerLayer<DbSessionStore> {
+    SessionManagerLayer::new(DbSessionStore::new(console))
         .with_name(cookie_name(url))
-        .with_secure(url.https())
+        .with_secure(url.is_https())
         .with_http_only(true)
         .with_same_site(SameSite::Lax)
         .with_path("/")
@@ -119,7 +122,7 @@ pub fn layer(console: Console, url: &PublicUrl) -> SessionManagerLayer<Sessions>
 }
 
 fn cookie_name(url: &PublicUrl) -> String {
-    if url.https() { SECURE_COOKIE.to_owned() } else { format!("{PLAIN_COOKIE}{}", url.port()) }
+    if url.is_https() { SECURE_COOKIE.to_owned() } else { format!("{PLAIN_COOKIE}{}", url.port()) }
 }
 
 /// Finds the actor behind the cookie and notes that the session is in use.
@@ -128,70 +131,74 @@ pub async fn load(State(state): State<AppState>, mut request: Request, next: Nex
         return ApiProblem(Problem::new(ProblemKind::Internal, "Sessions are not configured for this route"))
             .into_response();
     };
-    let source = source_in(request.extensions());
-    let counts = !BACKGROUND_PATHS.contains(&request.uri().path());
-    let found = async {
-        let (actor, listed) = current(&state.console, &session, &source, counts).await?.unzip();
-        let halfway = if actor.is_none() { session.get::<Halfway>(HALFWAY).await.map_err(broken)? } else { None };
-        Ok::<_, CoreError>((SessionActor(actor), ListedIn(listed), HalfwayIn(halfway)))
+    let source = client_address(request.extensions());
+    let is_activity = !BACKGROUND_PATHS.contains(&request.uri().path());
+    let lookup = async {
+        let (actor, public_id) = current_actor(&state.console, &session, &source, is_activity).await?.unzip();
+        let pending = if actor.is_none() {
+            session.get::<PendingLogin>(PENDING_LOGIN_KEY).await.map_err(session_error)?
+        } else {
+            None
+        };
+        Ok::<_, CoreError>((SessionActor(actor), PublicSessionId(public_id), SessionPendingLogin(pending)))
     };
-    match found.await {
-        Ok((actor, listed, halfway)) => {
+    match lookup.await {
+        Ok((actor, public_id, pending)) => {
             request.extensions_mut().insert(actor);
-            request.extensions_mut().insert(listed);
-            request.extensions_mut().insert(halfway);
+            request.extensions_mut().insert(public_id);
+            request.extensions_mut().insert(pending);
             next.run(request).await
         }
         Err(error) => ApiProblem::from(error).into_response(),
     }
 }
 
-async fn current(
+async fn current_actor(
     console: &Console,
     session: &Session,
     source: &str,
-    counts: bool,
+    is_activity: bool,
 ) -> Result<Option<(Actor, SessionId)>, CoreError> {
-    let Some(login) = session.get::<Login>(KEY).await.map_err(broken)? else { return Ok(None) };
+    let Some(login) = session.get::<Login>(LOGIN_KEY).await.map_err(session_error)? else { return Ok(None) };
     let actor = actor_of(console, &login, source).await?;
     if actor.is_none() {
-        session.flush().await.map_err(broken)?;
-    } else if counts && console.now().since(login.seen) >= SEEN_GRAIN_MILLIS {
-        note_seen(console, session).await;
+        session.flush().await.map_err(session_error)?;
+    } else if is_activity && console.now().since(login.last_seen) >= ACTIVITY_INTERVAL_MILLIS {
+        record_activity(console, session).await;
     }
-    Ok(actor.map(|actor| (actor, login.listed)))
+    Ok(actor.map(|actor| (actor, login.public_id)))
 }
 
 /// Notes that the session is in use. A database that cannot be written just now costs the note and not the page: the layer
 /// would save a changed session after the answer is made, and give an empty one instead when that fails.
-async fn note_seen(console: &Console, session: &Session) {
+async fn record_activity(console: &Console, session: &Session) {
     let Some(id) = session.id() else { return };
-    if let Err(error) = store::note_seen(console, &id).await {
+    if let Err(error) = store::record_activity(console, &id).await {
         tracing::warn!(error = quorate_core::error::chain(&error), "cannot record session activity");
     }
 }
 
 async fn actor_of(console: &Console, login: &Login, source: &str) -> Result<Option<Actor>, CoreError> {
-    if console.now() >= login.born.plus_millis(ABSOLUTE_MILLIS) {
+    if console.now() >= login.logged_in_at.plus_millis(MAX_LIFETIME_MILLIS) {
         return Ok(None);
     }
     console.auth.actor_for_session(&login.user, login.auth_epoch, login.reauthenticated_until, source).await
 }
 
 /// Whether the session that a stream was opened with is still good, whatever its id is by now, and its user may what `then` says.
-pub async fn still_good(console: &Console, session: &SessionId, then: &Actor) -> Result<bool, CoreError> {
+pub async fn is_still_valid(console: &Console, session: &SessionId, original_actor: &Actor) -> Result<bool, CoreError> {
     let Some(data) = console.auth.listed_session(session).await? else { return Ok(false) };
-    match store::login_in(&data) {
+    match store::decode_login(&data) {
         Some(login) => {
-            let now = actor_of(console, &login, &then.source).await?;
-            Ok(now.is_some_and(|now| now.rights == then.rights))
+            let current = actor_of(console, &login, &original_actor.source).await?;
+            Ok(current.is_some_and(|current| current.rights == original_actor.rights))
         }
         None => Ok(false),
     }
 }
 
-fn broken(error: tower_sessions::session::Error) -> CoreError {
-    let Some(reason) = store::out_of_reach(&error) else {
+fn session_error(error: tower_sessions::session::Error) -> CoreError {
+    let Some(reason) = store::backend_message(&error) else {
         return CoreError::caused("cannot save the session", error);
     };
     Problem::new(ProblemKind::Unavailable, "Session storage is temporarily unavailable").with_detail(reason).into()
@@ -199,43 +206,43 @@ fn broken(error: tower_sessions::session::Error) -> CoreError {
 
 /// What server functions may do to the session of their request.
 #[derive(Clone)]
-pub struct Port {
+pub struct SessionHandle {
     session: Session,
     jar: Jar,
     console: Console,
-    listed: Option<SessionId>,
-    halfway: Option<Halfway>,
+    public_id: Option<SessionId>,
+    pending_login: Option<PendingLogin>,
     source: String,
     browser: String,
 }
 
-impl Port {
+impl SessionHandle {
     /// The port of the request with this head.
-    pub fn of(parts: &http::request::Parts, console: Console) -> Option<Self> {
+    pub fn from_parts(parts: &http::request::Parts, console: Console) -> Option<Self> {
         let extensions = &parts.extensions;
         let agent = parts.headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
         Some(Self {
             session: extensions.get::<Session>()?.clone(),
             jar: extensions.get::<Jar>()?.clone(),
             console,
-            listed: extensions.get::<ListedIn>().and_then(|listed| listed.0.clone()),
-            halfway: extensions.get::<HalfwayIn>().and_then(|halfway| halfway.0.clone()),
-            source: source_in(extensions),
-            browser: browser_words(agent),
+            public_id: extensions.get::<PublicSessionId>().and_then(|public_id| public_id.0.clone()),
+            pending_login: extensions.get::<SessionPendingLogin>().and_then(|pending| pending.0.clone()),
+            source: client_address(extensions),
+            browser: describe_user_agent(agent),
         })
     }
 
     /// The login of this request that is halfway.
-    pub fn halfway(&self) -> Option<Halfway> {
-        self.halfway.clone()
+    pub fn pending_login(&self) -> Option<PendingLogin> {
+        self.pending_login.clone()
     }
 
     /// Who was logged in with this browser before.
     ///
     /// # Errors
     /// The storage failed.
-    pub async fn known(&self) -> Result<Option<KnownBrowser>, Problem> {
-        let Some(text) = self.jar.text(Kept::Known) else { return Ok(None) };
+    pub async fn known_browser(&self) -> Result<Option<KnownBrowser>, Problem> {
+        let Some(text) = self.jar.raw_value(CookieKind::KnownBrowser) else { return Ok(None) };
         Ok(self.console.auth.known_browser(&text).await?)
     }
 
@@ -243,17 +250,17 @@ impl Port {
     ///
     /// # Errors
     /// The storage failed.
-    pub async fn refused(&self) -> Result<Option<Problem>, Problem> {
-        Ok(self.jar.read(&self.console, Kept::Refused).await?)
+    pub async fn sso_error(&self) -> Result<Option<Problem>, Problem> {
+        Ok(self.jar.read(&self.console, CookieKind::SsoError).await?)
     }
 
     /// Lets the browser keep a login that goes to a provider until the way back.
     ///
     /// # Errors
     /// The storage failed, or there is too much to keep.
-    pub async fn begin_attempt(&self, attempt: &OidcAttempt) -> Result<(), Problem> {
-        self.jar.forget(Kept::Refused);
-        if self.jar.keep(&self.console, Kept::Attempt, attempt).await? {
+    pub async fn store_attempt(&self, attempt: &OidcAttempt) -> Result<(), Problem> {
+        self.jar.remove(CookieKind::SsoError);
+        if self.jar.store(&self.console, CookieKind::SsoAttempt, attempt).await? {
             return Ok(());
         }
         Err(Problem::new(ProblemKind::Invalid, "The redirect URL is too long; start again from the login page"))
@@ -264,10 +271,10 @@ impl Port {
     /// # Errors
     /// The storage failed.
     pub async fn take_attempt(&self, state: &str) -> Result<Option<OidcAttempt>, Problem> {
-        let kept: Option<OidcAttempt> = self.jar.read(&self.console, Kept::Attempt).await?;
-        let attempt = kept.filter(|attempt| attempt.is_of(state));
+        let stored: Option<OidcAttempt> = self.jar.read(&self.console, CookieKind::SsoAttempt).await?;
+        let attempt = stored.filter(|attempt| attempt.matches_state(state));
         if attempt.is_some() {
-            self.jar.forget(Kept::Attempt);
+            self.jar.remove(CookieKind::SsoAttempt);
         }
         Ok(attempt)
     }
@@ -276,52 +283,61 @@ impl Port {
     ///
     /// # Errors
     /// The storage failed.
-    pub async fn refuse(&self, problem: &Problem) -> Result<(), Problem> {
-        let short = |text: &str| text.chars().take(REFUSAL_MAX).collect::<String>();
-        let told = Problem::new(problem.kind, short(&problem.title)).with_detail(short(&problem.detail));
-        self.jar.keep(&self.console, Kept::Refused, &told).await?;
+    pub async fn store_sso_error(&self, problem: &Problem) -> Result<(), Problem> {
+        let truncate = |text: &str| text.chars().take(MAX_ERROR_CHARS).collect::<String>();
+        let truncated = Problem::new(problem.kind, truncate(&problem.title)).with_detail(truncate(&problem.detail));
+        self.jar.store(&self.console, CookieKind::SsoError, &truncated).await?;
         Ok(())
     }
 
     /// What lists call the session of this request.
-    pub fn listed(&self) -> Option<SessionId> {
-        self.listed.clone()
+    pub fn public_id(&self) -> Option<SessionId> {
+        self.public_id.clone()
     }
 
     /// Keeps a login that is halfway, under a new id.
     ///
     /// # Errors
     /// The storage failed.
-    pub async fn begin_halfway(&self, halfway: Halfway) -> Result<(), Problem> {
-        self.renew(HALFWAY, halfway).await
+    pub async fn start_pending_login(&self, pending: PendingLogin) -> Result<(), Problem> {
+        self.replace(PENDING_LOGIN_KEY, pending).await
     }
 
     /// Starts a session under a new id; whatever id the browser sent is worth nothing from now on. The browser is known by it later.
     ///
     /// # Errors
     /// The storage failed.
-    pub async fn begin(&self, who: LoggedIn) -> Result<(), Problem> {
+    pub async fn start(&self, logged_in: LoggedIn) -> Result<(), Problem> {
         let now = self.console.now();
-        let known = self.console.auth.remember_browser(&who).await?;
-        let LoggedIn { user, auth_epoch } = who;
+        let browser_cookie = self.console.auth.remember_browser(&logged_in).await?;
+        let LoggedIn { user, auth_epoch } = logged_in;
         let (source, browser) = (self.source.clone(), self.browser.clone());
-        let (listed, reauthenticated_until) = (store::new_listed(), None);
-        let login = Login { listed, user, auth_epoch, born: now, seen: now, reauthenticated_until, source, browser };
-        self.renew(KEY, login).await?;
-        self.jar.put(Kept::Known, &known);
-        self.jar.forget(Kept::Refused);
+        let (public_id, reauthenticated_until) = (store::new_public_id(), None);
+        let login = Login {
+            public_id,
+            user,
+            auth_epoch,
+            logged_in_at: now,
+            last_seen: now,
+            reauthenticated_until,
+            source,
+            browser,
+        };
+        self.replace(LOGIN_KEY, login).await?;
+        self.jar.set_signed(CookieKind::KnownBrowser, &browser_cookie);
+        self.jar.remove(CookieKind::SsoError);
         Ok(())
     }
 
     /// Goes on under a new id with `value` and nothing else.
-    async fn renew(&self, key: &str, value: impl Serialize) -> Result<(), Problem> {
-        let kept = async {
+    async fn replace(&self, key: &str, value: impl Serialize) -> Result<(), Problem> {
+        let save = async {
             self.session.cycle_id().await?;
             self.session.clear().await;
             self.session.insert(key, value).await?;
             self.session.save().await
         };
-        kept.await.map_err(|error| broken(error).into())
+        save.await.map_err(|error| session_error(error).into())
     }
 
     /// Ends the session, and takes what its pages left in the browser.
@@ -329,8 +345,8 @@ impl Port {
     /// # Errors
     /// The storage failed.
     pub async fn end(&self) -> Result<(), Problem> {
-        self.jar.clear_site();
-        self.session.flush().await.map_err(|error| Problem::from(broken(error)))?;
+        self.jar.clear_storage();
+        self.session.flush().await.map_err(|error| Problem::from(session_error(error)))?;
         self.jar.end_session();
         Ok(())
     }
@@ -340,13 +356,13 @@ impl Port {
     ///
     /// # Errors
     /// The storage failed, or the session ended meanwhile.
-    pub async fn note_reauthenticated(&self, until: Timestamp) -> Result<(), Problem> {
-        let login = self.session.get::<Login>(KEY).await.map_err(|error| Problem::from(broken(error)))?;
+    pub async fn record_reauthentication(&self, until: Timestamp) -> Result<(), Problem> {
+        let login = self.session.get::<Login>(LOGIN_KEY).await.map_err(|error| Problem::from(session_error(error)))?;
         let ended = || Problem::new(ProblemKind::Unauthenticated, "The session ended");
         let login = Login { reauthenticated_until: Some(until), ..login.ok_or_else(ended)? };
-        let before = self.session.id().ok_or_else(ended)?;
-        let renewed = store::renew(&self.console, &before, &login).await;
-        let renewed = renewed.map_err(|error| Problem::from(broken(error.into())))?;
+        let old_id = self.session.id().ok_or_else(ended)?;
+        let renewed = store::rotate_id(&self.console, &old_id, &login).await;
+        let renewed = renewed.map_err(|error| Problem::from(session_error(error.into())))?;
         self.jar.renew_session(&renewed.ok_or_else(ended)?);
         Ok(())
     }

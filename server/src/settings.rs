@@ -57,7 +57,7 @@ pub struct Settings {
 
 /// How TLS is served.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Tls {
+pub enum TlsMode {
     /// With somebody's certificate.
     Files {
         /// The certificate, followed by those that vouch for it.
@@ -167,13 +167,13 @@ pub enum SettingsError {
     PlainText(SocketAddr),
     /// Half of TLS.
     #[error("--tls-cert and --tls-key must be used together and cannot be combined with --tls-self-signed")]
-    HalfTls,
+    InvalidTlsOptions,
     /// The name would not be the one that is served.
     #[error("--public-url must start with https:// when TLS is enabled, but is {0}")]
     PlainUrl(PublicUrl),
     /// Nobody would know by which name people come.
     #[error("--listen {0} is a wildcard address; set the console's URL with --public-url https://NAME[:PORT]")]
-    NoName(SocketAddr),
+    MissingPublicUrl(SocketAddr),
     /// Batches that nobody could trust.
     #[error("--audit-webhook requires a signing secret; set --audit-webhook-secret FILE")]
     NoSecret,
@@ -242,15 +242,15 @@ impl Settings {
     pub fn check_exposure(&self) -> Result<(), SettingsError> {
         let url = self.public_url();
         if self.tls()?.is_some() {
-            if !url.https() {
+            if !url.is_https() {
                 return Err(SettingsError::PlainUrl(url));
             }
             if self.public_url.is_none() && self.listen.ip().is_unspecified() {
-                return Err(SettingsError::NoName(self.listen));
+                return Err(SettingsError::MissingPublicUrl(self.listen));
             }
             return Ok(());
         }
-        if self.listen.ip().is_loopback() || (url.https() && !self.trusted_proxy.is_empty()) {
+        if self.listen.ip().is_loopback() || (url.is_https() && !self.trusted_proxy.is_empty()) {
             Ok(())
         } else {
             Err(SettingsError::PlainText(self.listen))
@@ -261,21 +261,21 @@ impl Settings {
     ///
     /// # Errors
     /// [`SettingsError::HalfTls`].
-    pub fn tls(&self) -> Result<Option<Tls>, SettingsError> {
+    pub fn tls(&self) -> Result<Option<TlsMode>, SettingsError> {
         match (&self.tls_cert, &self.tls_key, self.tls_self_signed) {
             (None, None, false) => Ok(None),
-            (None, None, true) => Ok(Some(Tls::SelfSigned)),
+            (None, None, true) => Ok(Some(TlsMode::SelfSigned)),
             (Some(certificate), Some(key), false) => {
-                Ok(Some(Tls::Files { certificate: certificate.clone(), key: key.clone() }))
+                Ok(Some(TlsMode::Files { certificate: certificate.clone(), key: key.clone() }))
             }
-            _ => Err(SettingsError::HalfTls),
+            _ => Err(SettingsError::InvalidTlsOptions),
         }
     }
 
     /// The URL people type.
     pub fn public_url(&self) -> PublicUrl {
         let https = matches!(self.tls(), Ok(Some(_)));
-        self.public_url.clone().unwrap_or_else(|| PublicUrl::of(self.listen, https))
+        self.public_url.clone().unwrap_or_else(|| PublicUrl::from_listen(self.listen, https))
     }
 
     /// Where audit rows are sent to, with the files that this names read.
@@ -289,7 +289,7 @@ impl Settings {
         let authorities = self.audit_ca.as_ref().map(read).transpose()?;
         let mut sinks = Vec::new();
         if let Some(server) = self.audit_syslog.clone() {
-            sinks.push(AuditSink::Syslog { server, authorities: authorities.clone() });
+            sinks.push(AuditSink::Syslog { server, ca_pem: authorities.clone() });
         }
         if let Some(url) = self.audit_webhook.clone() {
             let path = self.audit_webhook_secret.as_ref().ok_or(SettingsError::NoSecret)?;
@@ -297,7 +297,7 @@ impl Settings {
             if secrecy::ExposeSecret::expose_secret(&secret).chars().count() < 16 {
                 return Err(SettingsError::ShortSecret(path.clone()));
             }
-            sinks.push(AuditSink::Webhook { url, secret, authorities });
+            sinks.push(AuditSink::Webhook { url, secret, ca_pem: authorities });
         }
         Ok(sinks)
     }
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_line_wins_over_the_file_and_the_file_over_defaults() {
+    fn command_line_overrides_the_file_which_overrides_defaults() {
         let file = file("listen = \"127.0.0.1:4000\"\nlog = \"debug\"\ntrusted_proxy = [\"10.0.0.0/8\"]\n");
         let overrides = Overrides { log: Some("warn".into()), ..Overrides::default() };
         let settings = Settings::load(Some(file.path()), &overrides).expect("settings");
@@ -342,14 +342,14 @@ mod tests {
     }
 
     #[test]
-    fn a_relative_data_directory_is_one_below_where_it_was_started() {
+    fn relative_data_dir_resolves_against_the_working_directory() {
         let overrides = Overrides { data_dir: Some("data".into()), ..Overrides::default() };
         let settings = Settings::load(None, &overrides).expect("settings");
         assert_eq!(settings.data_dir, std::env::current_dir().expect("a directory").join("data"));
     }
 
     #[test]
-    fn a_misspelt_word_and_a_missing_file_are_errors() {
+    fn rejects_an_unknown_key_and_a_missing_file() {
         let typo = file("lisen = \"127.0.0.1:4000\"\n");
         let error = Settings::load(Some(typo.path()), &Overrides::default()).expect_err("typo");
         assert!(error.to_string().contains("lisen"), "{error}");
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_text_stays_on_loopback() {
+    fn plain_http_requires_loopback_or_a_trusted_proxy() {
         let mut settings = Settings::default();
         assert!(settings.check_exposure().is_ok());
         settings.listen = "0.0.0.0:3000".parse().expect("address");
@@ -369,25 +369,25 @@ mod tests {
     }
 
     #[test]
-    fn with_tls_any_address_will_do_that_people_have_a_name_for() {
+    fn tls_allows_any_address_with_an_https_public_url() {
         let mut settings = Settings { tls_self_signed: true, ..Settings::default() };
         assert_eq!(settings.public_url().to_string(), "https://127.0.0.1:3000");
         settings.listen = "0.0.0.0:443".parse().expect("address");
-        assert!(matches!(settings.check_exposure(), Err(SettingsError::NoName(_))));
+        assert!(matches!(settings.check_exposure(), Err(SettingsError::MissingPublicUrl(_))));
         settings.public_url = Some("http://quorate.example.net".parse().expect("url"));
         assert!(matches!(settings.check_exposure(), Err(SettingsError::PlainUrl(_))));
         settings.public_url = Some("https://quorate.example.net".parse().expect("url"));
         assert!(settings.check_exposure().is_ok());
         settings.tls_cert = Some("cert.pem".into());
-        assert!(matches!(settings.check_exposure(), Err(SettingsError::HalfTls)));
+        assert!(matches!(settings.check_exposure(), Err(SettingsError::InvalidTlsOptions)));
         settings.tls_self_signed = false;
-        assert!(matches!(settings.check_exposure(), Err(SettingsError::HalfTls)));
+        assert!(matches!(settings.check_exposure(), Err(SettingsError::InvalidTlsOptions)));
         settings.tls_key = Some("key.pem".into());
         assert!(settings.check_exposure().is_ok());
     }
 
     #[test]
-    fn a_webhook_takes_a_secret_that_is_one() {
+    fn audit_webhook_requires_a_long_enough_secret() {
         let url = Some("https://siem.example.net/in".parse().expect("url"));
         let mut settings = Settings { audit_webhook: url, ..Settings::default() };
         assert!(matches!(settings.audit_sinks(), Err(SettingsError::NoSecret)));

@@ -14,28 +14,28 @@ use std::{
 use tokio_util::sync::CancellationToken;
 
 /// How often it is looked whether the set-up has happened.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Where the link goes when there is no terminal.
-pub fn file(data_dir: &Path) -> PathBuf {
+pub fn link_file(data_dir: &Path) -> PathBuf {
     data_dir.join("setup-code")
 }
 
 /// Shows a link while there is no user, a new one whenever the last ran out, and cleans up when there is one.
-pub async fn keep_shown(console: Console, url: PublicUrl, data_dir: PathBuf, stop: CancellationToken) {
-    let path = file(&data_dir);
-    let mut shown: Option<OneTimeCode> = None;
+pub async fn publish_until_set_up(console: Console, url: PublicUrl, data_dir: PathBuf, stop: CancellationToken) {
+    let path = link_file(&data_dir);
+    let mut current: Option<OneTimeCode> = None;
     loop {
-        let spent = shown.as_ref().is_none_or(|code| code.expires_at <= console.now());
-        match step(&console, spent).await {
-            Ok(Step::SetUp) => {
+        let needs_code = current.as_ref().is_none_or(|code| code.expires_at <= console.now());
+        match next_step(&console, needs_code).await {
+            Ok(SetupStep::Done) => {
                 let _ = fs::remove_file(&path);
                 return;
             }
-            Ok(Step::Wait) => {}
-            Ok(Step::Show(code)) => {
+            Ok(SetupStep::Wait) => {}
+            Ok(SetupStep::Show(code)) => {
                 show(&url, &code, &path);
-                shown = Some(code);
+                current = Some(code);
             }
             Err(error) => {
                 tracing::error!(error = %quorate_domain::Problem::from(error), "cannot create a setup link")
@@ -43,25 +43,25 @@ pub async fn keep_shown(console: Console, url: PublicUrl, data_dir: PathBuf, sto
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
 }
 
-enum Step {
-    SetUp,
+enum SetupStep {
+    Done,
     Wait,
     Show(OneTimeCode),
 }
 
-async fn step(console: &Console, spent: bool) -> Result<Step, CoreError> {
+async fn next_step(console: &Console, needs_code: bool) -> Result<SetupStep, CoreError> {
     if !console.auth.setup_needed().await? {
-        return Ok(Step::SetUp);
+        return Ok(SetupStep::Done);
     }
-    if !spent {
-        return Ok(Step::Wait);
+    if !needs_code {
+        return Ok(SetupStep::Wait);
     }
-    Ok(console.auth.issue_setup_code().await?.map_or(Step::SetUp, Step::Show))
+    Ok(console.auth.issue_setup_code().await?.map_or(SetupStep::Done, SetupStep::Show))
 }
 
 fn show(url: &PublicUrl, code: &OneTimeCode, path: &Path) {
@@ -87,12 +87,12 @@ fn show(url: &PublicUrl, code: &OneTimeCode, path: &Path) {
 
 /// Through a fresh file, so that one that somebody else opened before never gets the code.
 fn write_private(path: &Path, link: &str) -> std::io::Result<()> {
-    let fresh = path.with_extension("new");
-    let _ = fs::remove_file(&fresh);
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&fresh)?;
+    let temp_path = path.with_extension("new");
+    let _ = fs::remove_file(&temp_path);
+    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp_path)?;
     writeln!(file, "{link}")?;
     file.sync_all()?;
-    fs::rename(&fresh, path)
+    fs::rename(&temp_path, path)
 }
 
 #[cfg(test)]
@@ -101,9 +101,9 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn the_file_is_for_its_owner_only_even_if_it_was_there() {
+    fn link_file_is_private_even_if_it_already_existed() {
         let dir = tempfile::tempdir().expect("dir");
-        let path = file(dir.path());
+        let path = link_file(dir.path());
         fs::write(&path, "old").expect("write");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).expect("mode");
         write_private(&path, "http://x/setup#code").expect("write");

@@ -3,9 +3,9 @@
 //! whoever does not leaves none, and reads why on the page of the login. What is asked of the provider is `core::oidc`'s.
 
 use crate::{
-    http::peer::source_in,
+    http::peer::client_address,
     router::percent_encoded,
-    session::{Port, SessionActor},
+    session::{SessionActor, SessionHandle},
     state::AppState,
 };
 use axum::{
@@ -16,111 +16,118 @@ use axum::{
 };
 use http::{StatusCode, header, request::Parts};
 use quorate_app::{after_login, safe_next};
-use quorate_core::{Actor, Arrived, Entered, OidcAnswer, OidcAttempt};
+use quorate_core::{Actor, LoginOutcome, OidcAttempt, OidcCallback, OidcOutcome};
 use quorate_domain::Problem;
 use serde::Deserialize;
 
 /// Where a login through the provider begins.
 pub const START: &str = "/login/oidc";
 /// Where somebody who is logged in begins to prove it anew. Other sites cannot send there (`http::csrf`).
-pub const AGAIN: &str = "/login/oidc/again";
+pub const REAUTH: &str = "/login/oidc/again";
 /// Where the provider sends people back to.
-pub const CALLBACK: &str = quorate_core::auth::oidc::CALLBACK;
+pub const CALLBACK: &str = quorate_core::auth::oidc::CALLBACK_PATH;
 
 /// The page that says that somebody was proved anew, or why not.
-const PROVED: &str = "/login/again";
+const REAUTH_RESULT: &str = "/login/again";
 
 #[derive(Default, Deserialize)]
-struct Asked {
+struct StartQuery {
     /// Where it goes on to.
     #[serde(default)]
     next: String,
     /// It was begun under another name of the console already.
     #[serde(default)]
-    moved: bool,
+    #[serde(rename = "moved")]
+    redirected: bool,
 }
 
 /// The three routes.
 pub fn router(state: &AppState) -> Router {
     Router::new()
         .route(START, routing::get(start))
-        .route(AGAIN, routing::get(again))
+        .route(REAUTH, routing::get(reauthenticate))
         .route(CALLBACK, routing::get(callback))
         .with_state(state.clone())
 }
 
-async fn start(State(state): State<AppState>, Query(asked): Query<Asked>, parts: Parts) -> Response {
-    let next = safe_next(&asked.next);
+async fn start(State(state): State<AppState>, Query(query): Query<StartQuery>, parts: Parts) -> Response {
+    let next = safe_next(&query.next);
     if actor(&parts).is_some() {
         return Redirect::to(next).into_response();
     }
     // The provider sends back to the one URL that it knows, and only there is the cookie.
     let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    let url = &state.site.public_url;
-    if !asked.moved && !url.is_host(host) {
+    let url = &state.peer_policy.public_url;
+    if !query.redirected && !url.is_host(host) {
         return Redirect::to(&format!("{url}{START}?moved=true&next={}", percent_encoded(next))).into_response();
     }
-    begin(&state, &parts, None, next).await
+    redirect_to_provider(&state, &parts, None, next).await
 }
 
-async fn again(State(state): State<AppState>, parts: Parts) -> Response {
+async fn reauthenticate(State(state): State<AppState>, parts: Parts) -> Response {
     let actor = actor(&parts);
-    begin(&state, &parts, actor.as_ref(), PROVED).await
+    redirect_to_provider(&state, &parts, actor.as_ref(), REAUTH_RESULT).await
 }
 
-async fn begin(state: &AppState, parts: &Parts, again: Option<&Actor>, next: &str) -> Response {
-    let Some(port) = Port::of(parts, state.console.clone()) else { return no_session() };
-    let begun = async {
-        let begun = state.console.auth.begin_oidc(again, next, &source_in(&parts.extensions)).await?;
-        port.begin_attempt(&begun.attempt).await?;
-        Ok::<_, Problem>(begun.url)
+async fn redirect_to_provider(state: &AppState, parts: &Parts, reauth_actor: Option<&Actor>, next: &str) -> Response {
+    let Some(session) = SessionHandle::from_parts(parts, state.console.clone()) else { return no_session() };
+    let login = async {
+        let login = state.console.auth.start_oidc(reauth_actor, next, &client_address(&parts.extensions)).await?;
+        session.store_attempt(&login.attempt).await?;
+        Ok::<_, Problem>(login.url)
     };
-    match begun.await {
+    match login.await {
         Ok(url) => Redirect::to(&url).into_response(),
-        Err(problem) => refused(&port, &problem, again.is_some(), next).await,
+        Err(problem) => redirect_with_error(&session, &problem, reauth_actor.is_some(), next).await,
     }
 }
 
-async fn callback(State(state): State<AppState>, Query(answer): Query<OidcAnswer>, parts: Parts) -> Response {
-    let Some(port) = Port::of(&parts, state.console.clone()) else { return no_session() };
-    let attempt = match port.take_attempt(&answer.state).await {
+async fn callback(State(state): State<AppState>, Query(response): Query<OidcCallback>, parts: Parts) -> Response {
+    let Some(session) = SessionHandle::from_parts(&parts, state.console.clone()) else { return no_session() };
+    let attempt = match session.take_attempt(&response.state).await {
         Ok(attempt) => attempt,
-        Err(problem) => return refused(&port, &problem, false, "").await,
+        Err(problem) => return redirect_with_error(&session, &problem, false, "").await,
     };
     let next = attempt.as_ref().map(|attempt| attempt.next.clone()).unwrap_or_default();
-    let again = attempt.as_ref().is_some_and(OidcAttempt::is_again);
+    let is_reauth = attempt.as_ref().is_some_and(OidcAttempt::is_reauthentication);
     let actor = actor(&parts);
-    let ended = async {
-        let arrived =
-            state.console.auth.finish_oidc(attempt, answer, actor.as_ref(), &source_in(&parts.extensions)).await?;
-        Ok::<_, Problem>(match arrived {
-            Arrived::Entered(entered) => {
-                let to = after_login(entered.step(), &next);
-                match entered {
-                    Entered::In(who) => port.begin(who).await?,
-                    Entered::Halfway(halfway) => port.begin_halfway(halfway).await?,
+    let completion = async {
+        let outcome = state
+            .console
+            .auth
+            .finish_oidc(attempt, response, actor.as_ref(), &client_address(&parts.extensions))
+            .await?;
+        Ok::<_, Problem>(match outcome {
+            OidcOutcome::Login(login) => {
+                let to = after_login(login.step(), &next);
+                match login {
+                    LoginOutcome::Complete(user) => session.start(user).await?,
+                    LoginOutcome::Pending(pending) => session.start_pending_login(pending).await?,
                 }
                 to
             }
-            Arrived::Again(until) => {
-                port.note_reauthenticated(until).await?;
+            OidcOutcome::Reauthenticated(until) => {
+                session.record_reauthentication(until).await?;
                 next.clone()
             }
         })
     };
-    match ended.await {
+    match completion.await {
         Ok(to) => Redirect::to(&to).into_response(),
-        Err(problem) => refused(&port, &problem, again, &next).await,
+        Err(problem) => redirect_with_error(&session, &problem, is_reauth, &next).await,
     }
 }
 
 /// To the page that says why not.
-async fn refused(port: &Port, problem: &Problem, again: bool, next: &str) -> Response {
-    if let Err(problem) = port.refuse(problem).await {
+async fn redirect_with_error(session: &SessionHandle, problem: &Problem, is_reauth: bool, next: &str) -> Response {
+    if let Err(problem) = session.store_sso_error(problem).await {
         return crate::api::problem::ApiProblem(problem).into_response();
     }
-    let page =
-        if again { format!("{PROVED}?refused=1") } else { format!("/login?refused=1&next={}", percent_encoded(next)) };
+    let page = if is_reauth {
+        format!("{REAUTH_RESULT}?refused=1")
+    } else {
+        format!("/login?refused=1&next={}", percent_encoded(next))
+    };
     Redirect::to(&page).into_response()
 }
 

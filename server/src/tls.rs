@@ -9,10 +9,10 @@ mod self_signed;
 
 pub use listener::{Listener, Peer};
 
-use crate::{http::public_url::PublicUrl, settings::Tls};
-use pair::Pair;
+use crate::{http::public_url::PublicUrl, settings::TlsMode};
+use pair::CertificatePair;
 use quorate_core::{Console, error::chain};
-use quorate_domain::{Timestamp, serving::Serving};
+use quorate_domain::{Timestamp, serving::ServingInfo};
 use rustls::{
     ServerConfig,
     server::{ClientHello, ResolvesServerCert},
@@ -28,14 +28,14 @@ use std::{
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// How often it is looked whether the files changed.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How often it is said that a certificate is at its end.
-const REMIND: Duration = Duration::from_secs(24 * 3600);
+const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// From so many days before its end on.
-const REMIND_DAYS: i64 = 14;
+const EXPIRY_WARNING_DAYS: i64 = 14;
 
 /// Inode, modification time and size of the certificate file and the key file.
-type Mark = [Option<(u64, i64, i64, u64)>; 2];
+type FileStamps = [Option<(u64, i64, i64, u64)>; 2];
 
 /// Why a certificate cannot be served.
 #[derive(Debug, thiserror::Error)]
@@ -50,12 +50,12 @@ pub enum TlsError {
         source: std::io::Error,
     },
     /// A file does not hold what it should.
-    #[error("{} {what}", path.display())]
+    #[error("{} {problem}", path.display())]
     Content {
         /// Which.
         path: PathBuf,
         /// What is wrong, as the end of a sentence.
-        what: String,
+        problem: String,
     },
     /// Certificate and key are each fine and do not belong together, or are of a kind that is not known.
     #[error("the private key does not match the certificate or is not supported")]
@@ -77,8 +77,8 @@ pub struct Certificates {
     certificate: PathBuf,
     key: PathBuf,
     /// Where the console keeps the one that it made for itself.
-    own: Option<PathBuf>,
-    current: RwLock<Arc<Pair>>,
+    self_signed_dir: Option<PathBuf>,
+    current: RwLock<Arc<CertificatePair>>,
 }
 
 impl fmt::Debug for Certificates {
@@ -92,16 +92,16 @@ impl Certificates {
     ///
     /// # Errors
     /// The files are not there, cannot be read, or do not fit each other.
-    pub fn open(tls: &Tls, data_dir: &Path, url: &PublicUrl, now: Timestamp) -> Result<Self, TlsError> {
-        let (certificate, key, own) = match tls {
-            Tls::Files { certificate, key } => (certificate.clone(), key.clone(), None),
-            Tls::SelfSigned => {
-                let path = self_signed::keep(data_dir, url, now)?;
+    pub fn open(tls: &TlsMode, data_dir: &Path, url: &PublicUrl, now: Timestamp) -> Result<Self, TlsError> {
+        let (certificate, key, self_signed_dir) = match tls {
+            TlsMode::Files { certificate, key } => (certificate.clone(), key.clone(), None),
+            TlsMode::SelfSigned => {
+                let path = self_signed::ensure(data_dir, url, now)?;
                 (path.clone(), path, Some(data_dir.to_owned()))
             }
         };
         let current = RwLock::new(Arc::new(pair::read(&certificate, &key)?));
-        Ok(Self { certificate, key, own, current })
+        Ok(Self { certificate, key, self_signed_dir, current })
     }
 
     /// How connections are encrypted.
@@ -118,20 +118,20 @@ impl Certificates {
         Ok(config)
     }
 
-    fn current(&self) -> Arc<Pair> {
+    fn current(&self) -> Arc<CertificatePair> {
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// What is said of it.
-    fn serving(&self, url: &PublicUrl, problem: &str) -> Serving {
-        let mut certificate = self.current().facts.clone();
-        certificate.self_signed = self.own.is_some();
+    fn status(&self, url: &PublicUrl, problem: &str) -> ServingInfo {
+        let mut certificate = self.current().info.clone();
+        certificate.self_signed = self.self_signed_dir.is_some();
         problem.clone_into(&mut certificate.problem);
-        Serving { url: url.to_string(), certificate: Some(certificate) }
+        ServingInfo { url: url.to_string(), certificate: Some(certificate) }
     }
 
     /// What tells one state of the files from another.
-    fn mark(&self) -> Mark {
+    fn file_stamps(&self) -> FileStamps {
         [&self.certificate, &self.key].map(|path| {
             let meta = std::fs::metadata(path).ok()?;
             Some((meta.ino(), meta.mtime(), meta.mtime_nsec(), meta.size()))
@@ -146,9 +146,9 @@ impl Certificates {
 
     /// Makes the console's own certificate anew if it is time; it is taken over as any new file is.
     fn renew(&self, url: &PublicUrl, now: Timestamp) -> Result<(), TlsError> {
-        match &self.own {
-            Some(data_dir) if self_signed::is_due(&self.current().facts, url, now).is_some() => {
-                self_signed::keep(data_dir, url, now).map(drop)
+        match &self.self_signed_dir {
+            Some(data_dir) if self_signed::renewal_reason(&self.current().info, url, now).is_some() => {
+                self_signed::ensure(data_dir, url, now).map(drop)
             }
             _ => Ok(()),
         }
@@ -156,74 +156,74 @@ impl Certificates {
 
     /// Says what is served from now on.
     pub fn announce(&self, console: &Console, url: &PublicUrl) {
-        console.auth.note_serving(self.serving(url, ""));
-        self.say(console);
+        console.auth.set_serving(self.status(url, ""));
+        self.log_certificate(console);
     }
 
     /// Takes new files over when they change, or when the process is told to by SIGHUP, and says when the end comes near.
-    pub fn keep_fresh(self: Arc<Self>, console: Console, url: PublicUrl) -> impl Future<Output = ()> {
+    pub fn auto_reload(self: Arc<Self>, console: Console, url: PublicUrl) -> impl Future<Output = ()> {
         // Before the first poll: until then, SIGHUP would terminate the process and a file change would be missed.
-        let (hang_up, known) = (signal(SignalKind::hangup()).ok(), self.mark());
-        async move { self.watch(console, url, hang_up, known).await }
+        let (sighup, last_stamps) = (signal(SignalKind::hangup()).ok(), self.file_stamps());
+        async move { self.watch(console, url, sighup, last_stamps).await }
     }
 
-    async fn watch(&self, console: Console, url: PublicUrl, mut hang_up: Option<Signal>, mut known: Mark) {
-        let mut said = tokio::time::Instant::now();
-        let mut renewals = Renewals::default();
+    async fn watch(&self, console: Console, url: PublicUrl, mut sighup: Option<Signal>, mut last_stamps: FileStamps) {
+        let mut last_warning = tokio::time::Instant::now();
+        let mut renewals = RenewalErrors::default();
         loop {
-            let told = async {
-                match &mut hang_up {
-                    Some(hang_up) => hang_up.recv().await,
+            let signalled = async {
+                match &mut sighup {
+                    Some(sighup) => sighup.recv().await,
                     None => std::future::pending().await,
                 }
             };
             let forced = tokio::select! {
-                _ = told => true,
-                () = tokio::time::sleep(LOOK) => false,
+                _ = signalled => true,
+                () = tokio::time::sleep(POLL_INTERVAL) => false,
             };
-            if let Some(why) = renewals.news(self.renew(&url, console.now())) {
-                tracing::error!(error = why, "cannot renew the self-signed certificate");
+            if let Some(message) = renewals.record(self.renew(&url, console.now())) {
+                tracing::error!(error = message, "cannot renew the self-signed certificate");
             }
-            let mark = self.mark();
-            if forced || mark != known {
-                known = mark;
+            let stamps = self.file_stamps();
+            if forced || stamps != last_stamps {
+                last_stamps = stamps;
                 let problem = match self.reload() {
                     Ok(()) => {
-                        self.say(&console);
+                        self.log_certificate(&console);
                         String::new()
                     }
                     Err(error) => {
-                        let why = chain(&error);
+                        let message = chain(&error);
                         tracing::error!(
-                            error = why,
+                            error = message,
                             "cannot load the new certificate; still serving the previous certificate"
                         );
-                        why
+                        message
                     }
                 };
-                console.auth.note_serving(self.serving(&url, &problem));
+                console.auth.set_serving(self.status(&url, &problem));
             }
-            if said.elapsed() >= REMIND {
-                said = tokio::time::Instant::now();
-                self.remind(&console);
+            if last_warning.elapsed() >= EXPIRY_WARNING_INTERVAL {
+                last_warning = tokio::time::Instant::now();
+                self.report_expiry(&console);
             }
         }
     }
 
-    fn say(&self, console: &Console) {
-        let facts = &self.current().facts;
+    fn log_certificate(&self, console: &Console) {
+        let facts = &self.current().info;
         let until = facts.not_after.to_utc_text();
         tracing::info!(sha256 = facts.fingerprint, until, names = facts.names.join(" "), "serving this certificate");
-        self.remind(console);
+        self.report_expiry(console);
     }
 
-    fn remind(&self, console: &Console) {
-        let facts = &self.current().facts;
+    fn report_expiry(&self, console: &Console) {
+        let facts = &self.current().info;
         crate::metrics::metrics().tls_not_after = Some(facts.not_after.0 as f64 / 1000.0);
         let until = facts.not_after.to_utc_text();
         if facts.not_after <= console.now() {
             tracing::error!(until, "the TLS certificate has EXPIRED and is still being served; replace it");
-        } else if facts.not_after <= console.now().plus_millis(REMIND_DAYS * 86_400_000) {
+        } else if facts.not_after <= console.now().plus_millis(EXPIRY_WARNING_DAYS * 86_400_000) {
             tracing::warn!(until, "the TLS certificate expires soon; replace it");
         }
     }
@@ -231,15 +231,15 @@ impl Certificates {
 
 /// Why the console's own certificate could not be made anew the last time; empty when it could.
 #[derive(Default)]
-struct Renewals(String);
+struct RenewalErrors(String);
 
-impl Renewals {
+impl RenewalErrors {
     /// What there is to say of one more: why it failed, and that once.
-    fn news(&mut self, renewed: Result<(), TlsError>) -> Option<&str> {
-        let trouble = renewed.err().map(|error| chain(&error)).unwrap_or_default();
-        let new = trouble != self.0;
-        self.0 = trouble;
-        (new && !self.0.is_empty()).then_some(self.0.as_str())
+    fn record(&mut self, result: Result<(), TlsError>) -> Option<&str> {
+        let message = result.err().map(|error| chain(&error)).unwrap_or_default();
+        let changed = message != self.0;
+        self.0 = message;
+        (changed && !self.0.is_empty()).then_some(self.0.as_str())
     }
 }
 

@@ -25,7 +25,7 @@ use quorate_domain::{
 };
 
 /// The most lines of each member in one file.
-const LINES: u32 = 5000;
+const MAX_JOURNAL_LINES: u32 = 5000;
 
 /// All of `/transfers`.
 pub fn router(state: &AppState) -> Router {
@@ -42,8 +42,8 @@ pub fn router(state: &AppState) -> Router {
 }
 
 /// Whether a request brings a file, which takes as long as its bytes keep coming.
-pub fn brings_a_file(path: &str) -> bool {
-    files::brings_a_file(path) || snapshots::brings_a_snapshot(path)
+pub fn is_upload(path: &str) -> bool {
+    files::is_key_file_upload(path) || snapshots::is_snapshot_upload(path)
 }
 
 /// The last lines of the journals, merged by time.
@@ -52,26 +52,26 @@ async fn journals(
     Extension(actor): Extension<SessionActor>,
     Id(id): Id<ClusterId>,
 ) -> Result<Response, ApiProblem> {
-    let permit = state.console.auth.permit::<act::CheckHosts>(&actor.known()?, Scope::Cluster(id)).await?;
-    let journals = state.console.clusters.journals(&permit, None, None, LINES).await?;
+    let permit = state.console.auth.permit::<act::CheckHosts>(&actor.require()?, Scope::Cluster(id)).await?;
+    let journals = state.console.clusters.journals(&permit, None, None, MAX_JOURNAL_LINES).await?;
     let headers = [
         (header::CONTENT_TYPE, "text/plain; charset=utf-8"),
         (header::CONTENT_DISPOSITION, "attachment; filename=\"etcd-journal.log\""),
     ];
-    Ok((headers, merged(&journals)).into_response())
+    Ok((headers, merge_journals(&journals)).into_response())
 }
 
 /// One line each: time, member, level, text; those that cannot be read say so first.
-fn merged(journals: &[MemberJournal]) -> String {
+fn merge_journals(journals: &[MemberJournal]) -> String {
     let problems = journals.iter().filter_map(|j| Some(format!("# {}: {}\n", j.member, j.problem.as_ref()?)));
     let mut text: String = problems.collect();
     let mut lines: Vec<(&str, &JournalLine)> =
         journals.iter().flat_map(|j| j.lines.iter().map(|line| (j.member.as_str(), line))).collect();
     lines.sort_by_key(|(_, line)| line.at);
     for (member, line) in lines {
-        let JournalLine { at, level, text: said, fields, .. } = line;
-        let words = [&at.to_utc_text(), member, level.as_str(), said, fields];
-        text.push_str(words.join(" ").trim_end());
+        let JournalLine { at, level, text: message, fields, .. } = line;
+        let columns = [&at.to_utc_text(), member, level.as_str(), message, fields];
+        text.push_str(columns.join(" ").trim_end());
         text.push('\n');
     }
     text
@@ -83,7 +83,7 @@ mod tests {
     use quorate_domain::{HostId, Timestamp, journal::LineLevel};
 
     #[test]
-    fn lines_of_all_members_are_merged_by_time_and_silent_ones_named() {
+    fn merges_journals_by_time_and_lists_unreadable_members() {
         let line = |at, text: &str| JournalLine {
             at: Timestamp(at),
             level: LineLevel::Warn,
@@ -91,7 +91,7 @@ mod tests {
             fields: String::new(),
             explanation: None,
         };
-        let of = |member: &str, lines, problem: Option<&str>| MemberJournal {
+        let journal = |member: &str, lines, problem: Option<&str>| MemberJournal {
             member: member.into(),
             host: Some(HostId::from_random([1; 10])),
             lines,
@@ -99,13 +99,13 @@ mod tests {
             problem: problem.map(str::to_owned),
         };
         let all = [
-            of("lab1", vec![line(1000, "first"), line(3000, "third")], None),
-            of("lab2", vec![line(2000, "second")], None),
-            of("lab3", vec![], Some("no route")),
+            journal("lab1", vec![line(1000, "first"), line(3000, "third")], None),
+            journal("lab2", vec![line(2000, "second")], None),
+            journal("lab3", vec![], Some("no route")),
         ];
-        let text = merged(&all);
-        let words: Vec<&str> = text.lines().map(|line| line.rsplit(' ').next().unwrap_or_default()).collect();
-        assert_eq!(words, ["route", "first", "second", "third"]);
+        let text = merge_journals(&all);
+        let last_words: Vec<&str> = text.lines().map(|line| line.rsplit(' ').next().unwrap_or_default()).collect();
+        assert_eq!(last_words, ["route", "first", "second", "third"]);
         assert!(text.contains(" lab2 warn second\n"), "{text}");
     }
 }

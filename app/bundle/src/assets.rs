@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 /// Endings whose content is compressed already.
-const PACKED: [&str; 5] = ["png", "jpg", "ico", "woff2", "webp"];
+const COMPRESSED_EXTENSIONS: [&str; 5] = ["png", "jpg", "ico", "woff2", "webp"];
 
 /// One file of the site: its path below the site folder and its bytes.
 pub struct Asset {
@@ -28,14 +28,14 @@ impl Asset {
 }
 
 /// The site folder during one run.
-pub struct Site {
+pub struct SiteDir {
     root: PathBuf,
     stamps: Stamps,
     files: BTreeSet<String>,
     quick: bool,
 }
 
-impl Site {
+impl SiteDir {
     /// Opens (and creates) the folder and reads what the last run made. `quick` compresses fast instead of well.
     pub fn open(root: &Path, quick: bool) -> Result<Self> {
         fs::create_dir_all(root).with_context(|| format!("creating {}", root.display()))?;
@@ -44,33 +44,42 @@ impl Site {
     }
 
     /// Makes one part of the site, or keeps it when its inputs are the ones of the last run and its files are still there.
-    pub fn part(&mut self, name: &str, inputs: &[&Path], make: impl FnOnce() -> Result<Vec<Asset>>) -> Result<()> {
-        let print = format!("{}{}", fingerprint(inputs)?, if self.quick { "-quick" } else { "" });
-        let kept = self.stamps.made(name, &print).filter(|files| files.iter().all(|f| self.root.join(f).exists()));
-        let files = match kept {
+    pub fn build_part(
+        &mut self,
+        name: &str,
+        inputs: &[&Path],
+        build: impl FnOnce() -> Result<Vec<Asset>>,
+    ) -> Result<()> {
+        let input_hash = format!("{}{}", fingerprint(inputs)?, if self.quick { "-quick" } else { "" });
+        let cached = self
+            .stamps
+            .cached_files(name, &input_hash)
+            .filter(|files| files.iter().all(|f| self.root.join(f).exists()));
+        let files = match cached {
             Some(files) => files.to_vec(),
-            None => self.write_all(make()?)?,
+            None => self.write_all(build()?)?,
         };
         for file in &files {
             ensure!(self.files.insert(file.clone()), "{file} is made by two parts of the site");
         }
-        self.stamps.note(name, print, files);
+        self.stamps.record(name, input_hash, files);
         Ok(())
     }
 
     fn write_all(&self, assets: Vec<Asset>) -> Result<Vec<String>> {
         let mut files = Vec::new();
         for asset in assets {
-            let packed = asset.path.rsplit('.').next().is_some_and(|ending| PACKED.contains(&ending));
-            let twins = if packed {
+            let is_compressed =
+                asset.path.rsplit('.').next().is_some_and(|extension| COMPRESSED_EXTENSIONS.contains(&extension));
+            let variants = if is_compressed {
                 Vec::new()
             } else {
                 vec![("br", brotli(&asset.bytes, self.quick)?), ("gz", gzip(&asset.bytes)?)]
             };
-            for (ending, bytes) in twins {
+            for (extension, bytes) in variants {
                 // A twin that saves nothing would only cost the embedded binary.
                 if bytes.len() < asset.bytes.len() {
-                    let path = format!("{}.{ending}", asset.path);
+                    let path = format!("{}.{extension}", asset.path);
                     self.write(&path, &bytes)?;
                     files.push(path);
                 }
@@ -86,9 +95,9 @@ impl Site {
         if let Some(folder) = target.parent() {
             fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
         }
-        let beside = self.root.join(format!("{path}.part"));
-        fs::write(&beside, bytes)
-            .and_then(|()| fs::rename(&beside, &target))
+        let temp_path = self.root.join(format!("{path}.part"));
+        fs::write(&temp_path, bytes)
+            .and_then(|()| fs::rename(&temp_path, &target))
             .with_context(|| format!("writing {}", target.display()))
     }
 
@@ -102,8 +111,9 @@ impl Site {
         }
         self.stamps.save()?;
         for path in self.files.iter().filter(|path| !path.ends_with(".br") && !path.ends_with(".gz")) {
-            let size =
-                |ending: &str| fs::metadata(self.root.join(format!("{path}{ending}"))).map(|meta| meta.len()).ok();
+            let size = |extension: &str| {
+                fs::metadata(self.root.join(format!("{path}{extension}"))).map(|meta| meta.len()).ok()
+            };
             println!("{path:<24} {:>9} raw {:>9} br", kib(size("")), kib(size(".br")));
         }
         println!("site in {} made in {:.1} s", self.root.display(), started.elapsed().as_secs_f32());
@@ -125,7 +135,7 @@ pub fn read_folder(folder: &Path) -> Result<Vec<Asset>> {
 }
 
 fn brotli(bytes: &[u8], quick: bool) -> Result<Vec<u8>> {
-    let mut packed = Vec::new();
+    let mut compressed = Vec::new();
     // Found by trying them on the wasm: smaller blocks and the model for binary files save 2 KB of 300.
     let params = BrotliEncoderParams {
         quality: if quick { 2 } else { 11 },
@@ -135,14 +145,14 @@ fn brotli(bytes: &[u8], quick: bool) -> Result<Vec<u8>> {
         size_hint: bytes.len(),
         ..Default::default()
     };
-    brotli::BrotliCompress(&mut &bytes[..], &mut packed, &params).context("compressing")?;
-    Ok(packed)
+    brotli::BrotliCompress(&mut &bytes[..], &mut compressed, &params).context("compressing")?;
+    Ok(compressed)
 }
 
 fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
-    let mut packer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());
-    packer.write_all(bytes)?;
-    Ok(packer.finish()?)
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());
+    encoder.write_all(bytes)?;
+    Ok(encoder.finish()?)
 }
 
 fn kib(size: Option<u64>) -> String {
@@ -156,12 +166,12 @@ fn kib(size: Option<u64>) -> String {
 mod tests {
     use super::*;
 
-    fn site(root: &Path) -> Site {
-        Site::open(root, true).expect("opens")
+    fn site(root: &Path) -> SiteDir {
+        SiteDir::open(root, true).expect("opens")
     }
 
     #[test]
-    fn a_part_with_the_same_inputs_is_kept_and_strangers_are_removed() {
+    fn reuses_unchanged_parts_and_removes_stale_files() {
         let dir = tempfile::tempdir().expect("temp dir");
         let input = dir.path().join("in.txt");
         let root = dir.path().join("site");
@@ -169,30 +179,30 @@ mod tests {
         let text = || Ok(vec![Asset::new("pkg/a.txt".to_owned(), vec![b'a'; 4000])]);
 
         let mut first = site(&root);
-        first.part("text", &[&input], text).expect("made");
+        first.build_part("text", &[&input], text).expect("made");
         first.finish(Instant::now()).expect("finished");
         assert!(root.join("pkg/a.txt.br").exists() && root.join("pkg/a.txt.gz").exists());
 
         fs::write(root.join("pkg/old.js"), "left over").expect("writes");
         let mut second = site(&root);
-        second.part("text", &[&input], || anyhow::bail!("made again without need")).expect("kept");
+        second.build_part("text", &[&input], || anyhow::bail!("made again without need")).expect("kept");
         second.finish(Instant::now()).expect("finished");
         assert!(root.join("pkg/a.txt").exists() && !root.join("pkg/old.js").exists());
 
         fs::write(&input, "two").expect("writes");
         let mut third = site(&root);
-        assert!(third.part("text", &[&input], || anyhow::bail!("made again")).is_err());
+        assert!(third.build_part("text", &[&input], || anyhow::bail!("made again")).is_err());
     }
 
     #[test]
-    fn compressed_twins_unpack_to_the_original() {
+    fn compressed_variants_decompress_to_the_original() {
         let text = b"quorum ".repeat(500);
         let mut plain = Vec::new();
         brotli::BrotliDecompress(&mut &brotli(&text, false).expect("packs")[..], &mut plain).expect("unpacks");
         assert_eq!(plain, text);
         let mut plain = Vec::new();
-        let packed = gzip(&text).expect("packs");
-        std::io::Read::read_to_end(&mut flate2::read::GzDecoder::new(&packed[..]), &mut plain).expect("unpacks");
+        let compressed = gzip(&text).expect("packs");
+        std::io::Read::read_to_end(&mut flate2::read::GzDecoder::new(&compressed[..]), &mut plain).expect("unpacks");
         assert_eq!(plain, text);
     }
 }

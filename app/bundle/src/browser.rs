@@ -5,7 +5,7 @@
 
 use crate::NAME;
 use crate::assets::Asset;
-use crate::{parts, uncalled};
+use crate::{dead_code, parts};
 use anyhow::{Context, Result, ensure};
 use std::{fs, path::Path};
 use wasm_bindgen_cli_support::Bindgen;
@@ -17,9 +17,9 @@ use wasm_bindgen_cli_support::Bindgen;
 pub fn bindings(wasm: &Path) -> Result<Vec<Asset>> {
     ensure!(wasm.exists(), "{} is missing: build quorate-frontend for wasm32-unknown-unknown first", wasm.display());
     let compiled = fs::read(wasm).with_context(|| format!("reading {}", wasm.display()))?;
-    let parts = parts::split(&uncalled::emptied(&compiled, wasm)?)?;
+    let parts = parts::split(&dead_code::strip_dead_code(&compiled, wasm)?)?;
     let mut output = Bindgen::new()
-        .input_bytes(NAME, parts.first)
+        .input_bytes(NAME, parts.main_module)
         .out_name(NAME)
         .web(true)?
         .typescript(false)

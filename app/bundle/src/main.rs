@@ -7,10 +7,10 @@
 
 mod assets;
 mod browser;
+mod dead_code;
 mod parts;
 mod stamp;
 mod style;
-mod uncalled;
 
 use anyhow::{Context, Result, bail};
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ use std::time::Instant;
 const NAME: &str = "quorate";
 
 /// Where inputs are read from and the site is written to.
-struct Paths {
+struct BundleOptions {
     wasm: PathBuf,
     style: PathBuf,
     public: PathBuf,
@@ -31,18 +31,18 @@ struct Paths {
 
 fn main() -> Result<()> {
     let started = Instant::now();
-    let paths = parse(std::env::args().skip(1))?;
-    let mut site = assets::Site::open(&paths.site, paths.quick)?;
+    let options = parse_args(std::env::args().skip(1))?;
+    let mut site = assets::SiteDir::open(&options.site, options.quick)?;
 
-    site.part("browser", &[&paths.wasm], || browser::bindings(&paths.wasm))?;
-    site.part("style", &[parent(&paths.style)], || style::compile(&paths.style))?;
-    site.part("public", &[&paths.public], || assets::read_folder(&paths.public))?;
+    site.build_part("browser", &[&options.wasm], || browser::bindings(&options.wasm))?;
+    site.build_part("style", &[parent(&options.style)], || style::compile(&options.style))?;
+    site.build_part("public", &[&options.public], || assets::read_folder(&options.public))?;
 
     site.finish(started)
 }
 
-fn parse(mut args: impl Iterator<Item = String>) -> Result<Paths> {
-    let mut paths = Paths {
+fn parse_args(mut args: impl Iterator<Item = String>) -> Result<BundleOptions> {
+    let mut options = BundleOptions {
         wasm: "target/wasm32-unknown-unknown/wasm-release/quorate_frontend.wasm".into(),
         style: "style/main.scss".into(),
         public: "public".into(),
@@ -51,20 +51,20 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Paths> {
     };
     while let Some(arg) = args.next() {
         if arg == "--quick" {
-            paths.quick = true;
+            options.quick = true;
             continue;
         }
         let value = args.next().with_context(|| format!("{arg} wants a path"))?;
         match arg.as_str() {
-            "--wasm" => paths.wasm = value.into(),
-            "--site" => paths.site = value.into(),
+            "--wasm" => options.wasm = value.into(),
+            "--site" => options.site = value.into(),
             _ => bail!("unknown argument {arg}; known are --wasm FILE, --site DIR and --quick"),
         }
     }
-    if !paths.style.exists() {
-        bail!("{} is not here: start this in the checkout's top folder", paths.style.display());
+    if !options.style.exists() {
+        bail!("{} is not here: start this in the checkout's top folder", options.style.display());
     }
-    Ok(paths)
+    Ok(options)
 }
 
 fn parent(file: &std::path::Path) -> &std::path::Path {

@@ -11,9 +11,9 @@ use walrus::{Module, ModuleConfig, passes::gc};
 use wasm_split_cli_support::{Options, transform};
 
 /// What was one.
-pub struct Parts {
+pub struct SplitWasm {
     /// The wasm that every page begins with, for wasm-bindgen.
-    pub first: Vec<u8>,
+    pub main_module: Vec<u8>,
     /// Everything else.
     pub assets: Vec<Asset>,
 }
@@ -22,43 +22,43 @@ pub struct Parts {
 ///
 /// # Errors
 /// It has none, or the splitter does not understand it.
-pub fn split(wasm: &[u8]) -> Result<Parts> {
-    let room = tempfile::tempdir().context("making a folder for the parts")?;
-    let first = room.path().join("first.wasm");
+pub fn split(wasm: &[u8]) -> Result<SplitWasm> {
+    let temp_dir = tempfile::tempdir().context("making a folder for the parts")?;
+    let main_path = temp_dir.path().join("first.wasm");
     let loader = format!("{NAME}_parts.js");
     let mut options = Options::new(wasm);
     let (main, link) = (format!("./{NAME}.js"), format!("./{loader}"));
-    options.output_dir = room.path();
-    options.main_out_path = &first;
+    options.output_dir = temp_dir.path();
+    options.main_out_path = &main_path;
     options.main_module = &main;
     options.link_name = &link;
-    let made = transform(options).map_err(|e| anyhow!("splitting: {e:?}"))?;
+    let output = transform(options).map_err(|e| anyhow!("splitting: {e:?}"))?;
 
     let mut assets = Vec::new();
     let mut names = BTreeMap::new();
-    let mut script = fs::read_to_string(room.path().join(&loader)).context("reading the parts' script")?;
-    for file in made.split_modules {
+    let mut script = fs::read_to_string(temp_dir.path().join(&loader)).context("reading the parts' script")?;
+    for file in output.split_modules {
         let stem = file.file_stem().and_then(|stem| stem.to_str()).context("a part without a name")?.to_owned();
-        let bytes = small(&fs::read(&file)?).with_context(|| format!("reading the part {stem}"))?;
-        let (old, name) = (format!("\"./{stem}.wasm\""), format!("{stem}.{}.wasm", short_hash(&bytes)));
+        let bytes = shrink(&fs::read(&file)?).with_context(|| format!("reading the part {stem}"))?;
+        let (old_reference, name) = (format!("\"./{stem}.wasm\""), format!("{stem}.{}.wasm", short_hash(&bytes)));
         // A part may be empty, and is not loaded then.
-        if script.contains(&old) {
-            script = script.replace(&old, &format!("\"./{name}\""));
+        if script.contains(&old_reference) {
+            script = script.replace(&old_reference, &format!("\"./{name}\""));
             assets.push(Asset::new(format!("pkg/{name}"), bytes));
             names.insert(stem, name);
         }
     }
-    let files: BTreeMap<String, Vec<&String>> = (made.prefetch_map.into_iter())
+    let files: BTreeMap<String, Vec<&String>> = (output.prefetch_map.into_iter())
         .map(|(part, stems)| (part, stems.iter().filter_map(|stem| names.get(stem)).collect()))
         .collect();
     ensure!(!files.is_empty(), "the browser half has no parts");
     assets.push(Asset::new("pkg/parts.json".to_owned(), serde_json::to_vec(&files)?));
     assets.push(Asset::new(format!("pkg/{loader}"), crate::browser::without_indentation(&script).into_bytes()));
-    Ok(Parts { first: fs::read(&first)?, assets })
+    Ok(SplitWasm { main_module: fs::read(&main_path)?, assets })
 }
 
 /// A part without names and with short numbers: the linker leaves room for larger ones.
-fn small(wasm: &[u8]) -> Result<Vec<u8>> {
+fn shrink(wasm: &[u8]) -> Result<Vec<u8>> {
     let mut module: Module =
         ModuleConfig::new().generate_name_section(false).generate_producers_section(false).parse(wasm)?;
     gc::run(&mut module);

@@ -6,11 +6,11 @@ use wasm_bindgen::prelude::wasm_bindgen;
 #[wasm_bindgen]
 pub fn hydrate() {
     console_error_panic_hook::set_once();
-    quorate_app::hydrate(live);
+    quorate_app::hydrate(mark_hydrated);
 }
 
 /// For scripts and journeys: from now on clicks are handled in the page. Nothing in the product depends on it.
-fn live() {
+fn mark_hydrated() {
     if let Some(root) = leptos::prelude::document().document_element() {
         let _ = root.set_attribute("data-hydrated", "");
     }

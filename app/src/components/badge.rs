@@ -70,7 +70,7 @@ impl From<OperationState> for Tone {
             OperationState::Waiting => Self::Risk,
             OperationState::Stuck => Self::Bad,
             OperationState::Done => Self::Ok,
-            OperationState::Unwound | OperationState::HandedOver => Self::Quiet,
+            OperationState::RolledBack | OperationState::FinishedManually => Self::Quiet,
         }
     }
 }

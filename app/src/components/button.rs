@@ -5,14 +5,14 @@ use leptos::prelude::*;
 
 /// How a button looks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Look {
+pub(crate) enum ButtonVariant {
     Primary,
     Plain,
     Danger,
     Bare,
 }
 
-impl Look {
+impl ButtonVariant {
     /// Its classes.
     pub(crate) fn class(self) -> &'static str {
         match self {
@@ -28,7 +28,7 @@ impl Look {
 #[component]
 pub(crate) fn Button(
     #[prop(into)] label: Signal<String>,
-    #[prop(default = Look::Plain)] look: Look,
+    #[prop(default = ButtonVariant::Plain)] variant: ButtonVariant,
     #[prop(optional, into)] busy: Signal<bool>,
     #[prop(optional, into)] disabled: Signal<bool>,
     #[prop(optional)] submit: bool,
@@ -37,7 +37,7 @@ pub(crate) fn Button(
     view! {
         <button
             type=if submit { "submit" } else { "button" }
-            class=look.class()
+            class=variant.class()
             disabled=move || disabled.get() || busy.get()
             aria-busy=move || busy.get().to_string()
             on:click=move |_| {
@@ -53,7 +53,7 @@ pub(crate) fn Button(
 }
 
 /// A link that looks like a button.
-pub(crate) fn link_button(look: Look, href: impl Into<String>, label: &'static str) -> AnyView {
+pub(crate) fn link_button(variant: ButtonVariant, href: impl Into<String>, label: &'static str) -> AnyView {
     let href: String = href.into();
-    view! { <a class=look.class() href=href>{label}</a> }.boxed()
+    view! { <a class=variant.class() href=href>{label}</a> }.boxed()
 }

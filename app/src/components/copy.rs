@@ -7,16 +7,16 @@ use leptos::{prelude::*, task::spawn_local};
 use wasm_bindgen_futures::JsFuture;
 
 /// Puts `text` on the clipboard and says so. Over plain http from elsewhere browsers have no clipboard: it says that.
-pub(crate) fn copy_text(text: String, toasts: Toasts, what: &'static str) {
+pub(crate) fn copy_text(text: String, toasts: Toasts, label: &'static str) {
     let navigator = window().navigator();
-    let present = js_sys::Reflect::get(&navigator, &"clipboard".into()).is_ok_and(|c| c.is_truthy());
+    let has_clipboard = js_sys::Reflect::get(&navigator, &"clipboard".into()).is_ok_and(|c| c.is_truthy());
     spawn_local(async move {
-        let done = present && JsFuture::from(navigator.clipboard().write_text(&text)).await.is_ok();
-        toasts.say(if done {
-            format!("{what} copied")
+        let copied = has_clipboard && JsFuture::from(navigator.clipboard().write_text(&text)).await.is_ok();
+        toasts.show(if copied {
+            format!("{label} copied")
         } else {
             format!(
-                "{what} could not be copied: the browser denied clipboard access. Select the text and copy it \
+                "{label} could not be copied: the browser denied clipboard access. Select the text and copy it \
              manually."
             )
         });
@@ -26,12 +26,12 @@ pub(crate) fn copy_text(text: String, toasts: Toasts, what: &'static str) {
 /// A copyable id, cut in the middle when it is long.
 pub(crate) fn copy_id(id: String) -> AnyView {
     let toasts = Toasts::get();
-    let shown = format::short_id(&id);
+    let short_id = format::short_id(&id);
     let label = format!("Copy {id}");
     let title = id.clone();
     view! {
         <button type="button" class="copy-id" title=title aria-label=label on:click=move |_| copy_text(id.clone(), toasts, "ID")>
-            <code>{shown}</code>
+            <code>{short_id}</code>
         </button>
     }
     .boxed()
@@ -39,16 +39,16 @@ pub(crate) fn copy_id(id: String) -> AnyView {
 
 /// A line of shell or a key in a box with a button that copies it.
 #[component]
-pub(crate) fn CopyBox(#[prop(into)] text: String, what: &'static str) -> AnyView {
+pub(crate) fn CopyBox(#[prop(into)] text: String, label: &'static str) -> AnyView {
     let toasts = Toasts::get();
-    let shown = text.clone();
+    let display_text = text.clone();
     view! {
         <div class="copy-box">
-            <code tabindex="0">{shown}</code>
-            <button type="button" class="button button-bare" on:click=move |_| copy_text(text.clone(), toasts, what)>
+            <code tabindex="0">{display_text}</code>
+            <button type="button" class="button button-bare" on:click=move |_| copy_text(text.clone(), toasts, label)>
                 {Icon::Copy.view()}
                 <span>"Copy"</span>
-                <span class="sr-only">{what}</span>
+                <span class="sr-only">{label}</span>
             </button>
         </div>
     }

@@ -6,8 +6,8 @@ use quorate_domain::plan::{DiffChange, DiffLine};
 
 /// How many lines come and go: `+12 −3`, or `no change`.
 pub(crate) fn summary(lines: &[DiffLine]) -> String {
-    let of = |change| lines.iter().filter(|l| l.change == change).count();
-    match (of(DiffChange::Added), of(DiffChange::Removed)) {
+    let count = |change| lines.iter().filter(|l| l.change == change).count();
+    match (count(DiffChange::Added), count(DiffChange::Removed)) {
         (0, 0) => "no change".into(),
         (added, 0) if added == lines.len() => format!("new, {}", format::plural(added, "line")),
         (added, removed) => format!("+{added} −{removed}"),
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_file_is_told_from_a_changed_one() {
+    fn summary_distinguishes_new_and_changed_files() {
         let line = |change| DiffLine { change, text: "x".into() };
         assert_eq!(summary(&[line(DiffChange::Added), line(DiffChange::Added)]), "new, 2 lines");
         assert_eq!(summary(&[line(DiffChange::Added)]), "new, 1 line");

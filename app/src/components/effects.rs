@@ -11,7 +11,7 @@ use quorate_domain::plan::EffectView;
 
 /// What a fold of effects is called: `4 commands · 2 files`.
 pub(crate) fn tally(effects: &[EffectView]) -> String {
-    let count = |is: fn(&EffectView) -> bool| effects.iter().filter(|e| is(e)).count();
+    let count = |predicate: fn(&EffectView) -> bool| effects.iter().filter(|e| predicate(e)).count();
     let parts = [
         (count(|e| matches!(e, EffectView::Run { .. })), "command"),
         (count(|e| matches!(e, EffectView::PutFile { .. })), "file"),
@@ -19,17 +19,17 @@ pub(crate) fn tally(effects: &[EffectView]) -> String {
         (count(|e| matches!(e, EffectView::Wait { .. })), "wait"),
         (count(|e| matches!(e, EffectView::Record { .. })), "console update"),
     ];
-    let said: Vec<String> =
-        parts.into_iter().filter(|(n, _)| *n > 0).map(|(n, what)| format::plural(n, what)).collect();
-    if said.is_empty() { "none".into() } else { said.join(" · ") }
+    let labels: Vec<String> =
+        parts.into_iter().filter(|(n, _)| *n > 0).map(|(n, noun)| format::plural(n, noun)).collect();
+    if labels.is_empty() { "none".into() } else { labels.join(" · ") }
 }
 
 /// All of them, folded under their tally.
-pub(crate) fn effects_fold(label: &'static str, effects: &[EffectView]) -> AnyView {
+pub(crate) fn effect_list(label: &'static str, effects: &[EffectView]) -> AnyView {
     if effects.is_empty() {
         return ().into_any();
     }
-    let lines = effects.iter().map(effect).collect_view();
+    let lines = effects.iter().map(effect_row).collect_view();
     view! {
         <details class="effects">
             <summary>{label}<span class="muted">{tally(effects)}</span></summary>
@@ -39,7 +39,7 @@ pub(crate) fn effects_fold(label: &'static str, effects: &[EffectView]) -> AnyVi
     .boxed()
 }
 
-fn effect(effect: &EffectView) -> AnyView {
+fn effect_row(effect: &EffectView) -> AnyView {
     match effect {
         EffectView::Run { host, command, unless } => view! {
             <li class="effect">
@@ -69,7 +69,7 @@ fn effect(effect: &EffectView) -> AnyView {
             </li>
         }
         .boxed(),
-        EffectView::Record { what } => {
+        EffectView::Record { description: what } => {
             view! { <li class="effect"><span class="effect-host">{Icon::Info.view()}"console"</span><p>{what.clone()}</p></li> }.boxed()
         }
     }
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tally_counts_by_sort() {
+    fn tally_counts_effects_by_kind() {
         let run = EffectView::Run { host: "a".into(), command: "id".into(), unless: String::new() };
         let call = EffectView::Etcd { call: "endpoint status".into() };
         assert_eq!(tally(&[run.clone(), run, call]), "2 commands · 1 etcd call");

@@ -8,14 +8,14 @@ use leptos::{html, prelude::*};
 /// A line that shows `value`. The browser may hold text that was typed (or filled in by a password manager) before this ran.
 pub(crate) fn text_ref(value: RwSignal<String>) -> NodeRef<html::Input> {
     let input = NodeRef::<html::Input>::new();
-    Effect::new(move |first: Option<()>| {
-        let wanted = value.get();
+    Effect::new(move |previous_run: Option<()>| {
+        let signal_value = value.get();
         let Some(input) = input.get() else { return };
-        let shown = input.value();
-        if first.is_none() && wanted.is_empty() && !shown.is_empty() {
-            value.set(shown);
-        } else if shown != wanted {
-            input.set_value(&wanted);
+        let dom_value = input.value();
+        if previous_run.is_none() && signal_value.is_empty() && !dom_value.is_empty() {
+            value.set(dom_value);
+        } else if dom_value != signal_value {
+            input.set_value(&signal_value);
         }
     });
     input
@@ -23,41 +23,41 @@ pub(crate) fn text_ref(value: RwSignal<String>) -> NodeRef<html::Input> {
 
 /// A list that shows `value`. The browser may show another choice: one that was made before this ran, or that it kept over a reload. And an
 /// option that a person chose once does not follow its attribute any more.
-pub(crate) fn choice_ref(value: RwSignal<String>) -> NodeRef<html::Select> {
-    let list = NodeRef::<html::Select>::new();
-    Effect::new(move |first: Option<()>| {
-        let wanted = value.get();
-        let Some(list) = list.get() else { return };
-        let shown = list.value();
-        if shown == wanted {
+pub(crate) fn select_ref(value: RwSignal<String>) -> NodeRef<html::Select> {
+    let select = NodeRef::<html::Select>::new();
+    Effect::new(move |previous_run: Option<()>| {
+        let signal_value = value.get();
+        let Some(select) = select.get() else { return };
+        let dom_value = select.value();
+        if dom_value == signal_value {
             return;
         }
-        if first.is_none() {
-            value.set(shown);
+        if previous_run.is_none() {
+            value.set(dom_value);
         } else {
-            list.set_value(&wanted);
+            select.set_value(&signal_value);
         }
     });
-    list
+    select
 }
 
 /// A check box or a radio button that is ticked while `on` is true; it needs the attribute `checked` for how it begins. `hear` is told of
 /// a tick that came, or went, before the page was live. Later an input that another one was before may hold that one's tick.
-pub(crate) fn tick_ref(on: Signal<bool>, hear: Callback<bool>) -> NodeRef<html::Input> {
+pub(crate) fn checked_ref(checked: Signal<bool>, on_change: Callback<bool>) -> NodeRef<html::Input> {
     let input = NodeRef::<html::Input>::new();
-    let begins = on.get_untracked();
-    let early = Owner::current_shared_context().is_some_and(|context| context.during_hydration());
-    Effect::new(move |first: Option<()>| {
-        let wanted = on.get();
+    let initial = checked.get_untracked();
+    let hydrating = Owner::current_shared_context().is_some_and(|context| context.during_hydration());
+    Effect::new(move |previous_run: Option<()>| {
+        let signal_value = checked.get();
         let Some(input) = input.get() else { return };
-        let shown = input.checked();
-        if shown == wanted {
+        let dom_value = input.checked();
+        if dom_value == signal_value {
             return;
         }
-        if first.is_none() && early && wanted == begins {
-            hear.try_run(shown);
+        if previous_run.is_none() && hydrating && signal_value == initial {
+            on_change.try_run(dom_value);
         } else {
-            input.set_checked(wanted);
+            input.set_checked(signal_value);
         }
     });
     input
@@ -77,7 +77,7 @@ pub(crate) fn Field(
     #[prop(optional)] placeholder: &'static str,
 ) -> AnyView {
     let id = format!("field-{name}");
-    let described = format!("{id}-hint {id}-error");
+    let described_by = format!("{id}-hint {id}-error");
     view! {
         <div class="field" class:field-mono=mono class:field-wrong=move || error.with(Option::is_some)>
             <label for=id.clone()>{label}</label>
@@ -91,11 +91,11 @@ pub(crate) fn Field(
                 spellcheck="false"
                 autocapitalize="off"
                 value=value.get_untracked()
-                aria-describedby=described
+                aria-describedby=described_by
                 aria-invalid=move || error.with(Option::is_some).to_string()
                 on:input=move |event| value.set(event_target_value(&event))
             />
-            {under(&id, hint, error)}
+            {hint_and_error(&id, hint, error)}
         </div>
     }
     .boxed()
@@ -115,17 +115,17 @@ pub(crate) fn TextArea(
     let id = format!("field-{name}");
     let area = NodeRef::<html::Textarea>::new();
     // As `text_ref`: whoever pastes a hundred lines does not wait for this.
-    Effect::new(move |first: Option<()>| {
-        let wanted = value.get();
+    Effect::new(move |previous_run: Option<()>| {
+        let signal_value = value.get();
         let Some(area) = area.get() else { return };
-        let shown = area.value();
-        if first.is_none() && wanted.is_empty() && !shown.is_empty() {
-            value.set(shown);
-        } else if shown != wanted {
-            area.set_value(&wanted);
+        let dom_value = area.value();
+        if previous_run.is_none() && signal_value.is_empty() && !dom_value.is_empty() {
+            value.set(dom_value);
+        } else if dom_value != signal_value {
+            area.set_value(&signal_value);
         }
     });
-    let described = format!("{id}-hint {id}-error");
+    let described_by = format!("{id}-hint {id}-error");
     view! {
         <div class="field field-mono" class:field-wrong=move || error.with(Option::is_some)>
             <label for=id.clone()>{label}</label>
@@ -137,11 +137,11 @@ pub(crate) fn TextArea(
                 placeholder=placeholder
                 spellcheck="false"
                 autocapitalize="off"
-                aria-describedby=described
+                aria-describedby=described_by
                 aria-invalid=move || error.with(Option::is_some).to_string()
                 on:input=move |event| value.set(event_target_value(&event))
             ></textarea>
-            {under(&id, hint, error)}
+            {hint_and_error(&id, hint, error)}
         </div>
     }
     .boxed()
@@ -159,27 +159,27 @@ pub(crate) fn Select(
     #[prop(optional)] hint: &'static str,
 ) -> AnyView {
     let id = format!("field-{name}");
-    let described = format!("{id}-hint {id}-error");
+    let described_by = format!("{id}-hint {id}-error");
     let options = options
         .into_iter()
-        .map(|(option, words)| {
-            let this = option.clone();
-            view! { <option value=option selected=move || value.with(|v| *v == this)>{words}</option> }
+        .map(|(option, text)| {
+            let option_value = option.clone();
+            view! { <option value=option selected=move || value.with(|v| *v == option_value)>{text}</option> }
         })
         .collect_view();
     view! {
         <div class="field">
             <label for=id.clone()>{label}</label>
             <select
-                node_ref=choice_ref(value)
+                node_ref=select_ref(value)
                 id=id.clone()
                 name=name
-                aria-describedby=described
+                aria-describedby=described_by
                 on:change=move |event| value.set(event_target_value(&event))
             >
                 {options}
             </select>
-            {under(&id, hint, error)}
+            {hint_and_error(&id, hint, error)}
         </div>
     }
     .boxed()
@@ -193,7 +193,7 @@ pub(crate) fn CheckBox(
     value: RwSignal<bool>,
     #[prop(optional, into)] disabled: Signal<bool>,
 ) -> AnyView {
-    let input = tick_ref(value.into(), Callback::new(move |on| value.set(on)));
+    let input = checked_ref(value.into(), Callback::new(move |checked| value.set(checked)));
     view! {
         <label class="check-box">
             <input
@@ -210,7 +210,7 @@ pub(crate) fn CheckBox(
     .boxed()
 }
 
-fn under(id: &str, hint: &'static str, error: Signal<Option<String>>) -> AnyView {
+fn hint_and_error(id: &str, hint: &'static str, error: Signal<Option<String>>) -> AnyView {
     view! {
         // An empty text becomes a space in the server's HTML, which would take room.
         <p class="field-hint" id=format!("{id}-hint")>{(!hint.is_empty()).then_some(hint)}</p>

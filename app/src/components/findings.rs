@@ -14,12 +14,12 @@ use quorate_domain::{
 };
 
 /// A signal that starts at `first` and is reloaded whenever findings change.
-pub(crate) fn current<T, F>(first: T, load: impl Fn() -> F + Send + Sync + 'static) -> RwSignal<T>
+pub(crate) fn reload_on_findings<T, F>(initial: T, load: impl Fn() -> F + Send + Sync + 'static) -> RwSignal<T>
 where
     T: Send + Sync + 'static,
     F: Future<Output = Result<T, AppError>> + 'static,
 {
-    let value = RwSignal::new(first);
+    let value = RwSignal::new(initial);
     let reload = Callback::new(move |()| {
         let loading = load();
         spawn_local(async move {
@@ -40,7 +40,7 @@ where
 }
 
 /// The colour of a finding, and its state in words.
-pub(crate) fn state(status: &FindingStatus) -> (Tone, &'static str) {
+pub(crate) fn status_label(status: &FindingStatus) -> (Tone, &'static str) {
     match status.finding.severity {
         _ if status.dismissed => (Tone::Quiet, "Dismissed"),
         Severity::Advice => (Tone::Info, "Advice"),
@@ -75,11 +75,11 @@ pub(crate) fn details(status: &FindingStatus) -> Option<(String, &'static str)> 
 }
 
 /// The findings of all clusters that need attention; nothing if there are none.
-pub(crate) fn fleet_panel(first: FleetFindings) -> AnyView {
-    let all = current(first, rpc::findings::fleet_findings);
-    let all = memo(move || all.get());
+pub(crate) fn fleet_panel(initial: FleetFindings) -> AnyView {
+    let fleet = reload_on_findings(initial, rpc::findings::fleet_findings);
+    let fleet = memo(move || fleet.get());
     let sections = move || {
-        let FleetFindings { findings, more } = all.get();
+        let FleetFindings { findings, more } = fleet.get();
         let (silenced, urgent): (Vec<_>, Vec<_>) = findings.into_iter().partition(|status| status.silenced);
         // Silenced findings come last, so the omitted ones continue the last list that is shown.
         let (more_urgent, more_silenced) = if silenced.is_empty() { (more, 0) } else { (0, more) };
@@ -96,12 +96,12 @@ fn section(class: &'static str, heading: &'static str, findings: &[FindingStatus
     if findings.is_empty() {
         return ().into_any();
     }
-    let lines: Vec<AnyView> = findings.iter().map(line).collect();
+    let lines: Vec<AnyView> = findings.iter().map(finding_row).collect();
     let more = (more > 0).then(|| view! { <p>{format!("And {more} more.")}</p> }.boxed());
     view! { <section class=class aria-label=heading><h2>{heading}</h2><ul>{lines}</ul>{more}</section> }.boxed()
 }
 
-fn line(status: &FindingStatus) -> AnyView {
+fn finding_row(status: &FindingStatus) -> AnyView {
     let link = |href: String, text: String| view! { <a href=href>{text}</a> }.boxed();
     let owner = match &status.cluster {
         Some(cluster) => Some(link(routes::cluster(cluster), status.cluster_name.clone())),
@@ -110,7 +110,7 @@ fn line(status: &FindingStatus) -> AnyView {
     view! {
         <li class="attention-line">
             {owner}
-            {badge(state(status).0, title(&status.finding))}
+            {badge(status_label(status).0, title(&status.finding))}
             <span class="finding-evidence">{status.finding.evidence.clone()}</span>
         </li>
     }

@@ -2,7 +2,7 @@
 //! same, and the browser never sends it by itself. It takes made views and no types, so that it is compiled once.
 
 use super::{
-    button::{Button, Look},
+    button::{Button, ButtonVariant},
     problem::ProblemBox,
     task::Task,
 };
@@ -20,7 +20,7 @@ pub(crate) fn form(task: Task, submit: Callback<()>, fields: AnyView, buttons: A
             }
         >
             {fields}
-            <ProblemBox problem=task.general()/>
+            <ProblemBox problem=task.general_error()/>
             <div class="form-actions">{buttons}</div>
         </form>
     }
@@ -28,9 +28,9 @@ pub(crate) fn form(task: Task, submit: Callback<()>, fields: AnyView, buttons: A
 }
 
 /// The buttons of a form in the dialog that is `open`.
-pub(crate) fn yes_or_cancel(yes: &'static str, task: Task, open: RwSignal<bool>) -> AnyView {
+pub(crate) fn dialog_buttons(submit_label: &'static str, task: Task, open: RwSignal<bool>) -> AnyView {
     view! {
-        <Button label=yes look=Look::Primary submit=true busy=task.busy/>
+        <Button label=submit_label variant=ButtonVariant::Primary submit=true busy=task.busy/>
         <Button label="Cancel" on_press=Callback::new(move |()| open.set(false))/>
     }
     .into_any()

@@ -12,25 +12,30 @@ use leptos::prelude::*;
 use quorate_domain::keys::{Key, ValueDiff};
 use std::{future::Future, pin::Pin, sync::Arc};
 
-type Asking = Pin<Box<dyn Future<Output = Result<ValueDiff, AppError>>>>;
+type DiffFuture = Pin<Box<dyn Future<Output = Result<ValueDiff, AppError>>>>;
 
 /// Asks how the values of a key differ.
-pub(crate) type Ask = Arc<dyn Fn(Key) -> Asking + Send + Sync>;
+pub(crate) type DiffLoader = Arc<dyn Fn(Key) -> DiffFuture + Send + Sync>;
 
 /// A question for the values of a key.
-pub(crate) fn asking<F>(ask: impl Fn(Key) -> F + Send + Sync + 'static) -> Ask
+pub(crate) fn diff_loader<F>(load_diff: impl Fn(Key) -> F + Send + Sync + 'static) -> DiffLoader
 where
     F: Future<Output = Result<ValueDiff, AppError>> + 'static,
 {
-    Arc::new(move |key| Box::pin(ask(key)))
+    Arc::new(move |key| Box::pin(load_diff(key)))
 }
 
 /// The item of a list: a key, how it differs, what else is to be said of it, and its values on demand.
-pub(crate) fn difference(key: &Key, (tone, words): (Tone, &'static str), note: String, ask: Option<Ask>) -> AnyView {
-    let values = ask.map(|ask| values(key.clone(), ask));
+pub(crate) fn key_difference_item(
+    key: &Key,
+    (tone, label): (Tone, &'static str),
+    note: String,
+    load_diff: Option<DiffLoader>,
+) -> AnyView {
+    let values = load_diff.map(|load_diff| value_comparison(key.clone(), load_diff));
     view! {
         <li class="difference">
-            {badge(tone, words.to_owned())}
+            {badge(tone, label.to_owned())}
             <bdi class="difference-key"><code>{key.to_string()}</code></bdi>
             <span class="muted">{note}</span>
             {values}
@@ -39,58 +44,58 @@ pub(crate) fn difference(key: &Key, (tone, words): (Tone, &'static str), note: S
     .boxed()
 }
 
-fn values(key: Key, ask: Ask) -> AnyView {
+fn value_comparison(key: Key, load_diff: DiffLoader) -> AnyView {
     let (open, task) = (RwSignal::new(false), Task::new());
     let diff = RwSignal::new(None::<ValueDiff>);
-    let press = move |_| {
+    let toggle = move |_| {
         open.update(|open| *open = !*open);
         if !open.get_untracked() || diff.with_untracked(Option::is_some) {
             return;
         }
-        let (key, ask) = (key.clone(), Arc::clone(&ask));
+        let (key, load_diff) = (key.clone(), Arc::clone(&load_diff));
         task.run(move || {
-            let asked = ask(key.clone());
+            let request = load_diff(key.clone());
             async move {
-                let answer = asked.await?;
-                let _ = diff.try_set(Some(answer));
+                let response = request.await?;
+                let _ = diff.try_set(Some(response));
                 Ok(())
             }
         });
     };
-    let shown = move || diff.with(|diff| diff.as_ref().map(lines));
-    let opened = move || {
+    let diff_content = move || diff.with(|diff| diff.as_ref().map(diff_details));
+    let panel = move || {
         open.get().then(|| {
             view! {
                 <div class="difference-values">
                     <p class="muted" role="status">{move || task.busy.get().then_some("Loading…")}</p>
                     <ProblemBox problem=task.problem/>
-                    {move || shown()}
+                    {move || diff_content()}
                 </div>
             }
             .boxed()
         })
     };
     view! {
-        <button type="button" class="button button-bare" aria-expanded=move || open.get().to_string() on:click=press>
+        <button type="button" class="button button-bare" aria-expanded=move || open.get().to_string() on:click=toggle>
             "Compare values"
         </button>
-        {move || opened()}
+        {move || panel()}
     }
     .into_any()
 }
 
-fn lines(diff: &ValueDiff) -> AnyView {
-    view! { <p class="muted">{diff_words(diff)}</p> {diff_view(&diff.lines)} }.into_any()
+fn diff_details(diff: &ValueDiff) -> AnyView {
+    view! { <p class="muted">{describe_diff(diff)}</p> {diff_view(&diff.lines)} }.into_any()
 }
 
 /// How two values differ, in words.
-pub(crate) fn diff_words(diff: &ValueDiff) -> String {
-    let words = match (diff.same, diff.same_json) {
+pub(crate) fn describe_diff(diff: &ValueDiff) -> String {
+    let description = match (diff.same, diff.same_json) {
         (true, _) => "identical".to_owned(),
         (_, true) => "equivalent JSON, different bytes".to_owned(),
         _ => summary(&diff.lines),
     };
-    if diff.cut { format!("{words}; values were truncated for comparison") } else { words }
+    if diff.truncated { format!("{description}; values were truncated for comparison") } else { description }
 }
 
 #[cfg(test)]
@@ -98,10 +103,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_compared_by_what_they_say() {
-        let mut diff = ValueDiff { lines: Vec::new(), same: false, same_json: true, cut: true, yaml: None };
-        assert!(diff_words(&diff).contains("equivalent JSON, different bytes; values were truncated"));
-        (diff.same, diff.cut) = (true, false);
-        assert_eq!(diff_words(&diff), "identical");
+    fn describes_identical_equivalent_and_truncated_values() {
+        let mut diff = ValueDiff { lines: Vec::new(), same: false, same_json: true, truncated: true, yaml: None };
+        assert!(describe_diff(&diff).contains("equivalent JSON, different bytes; values were truncated"));
+        (diff.same, diff.truncated) = (true, false);
+        assert_eq!(describe_diff(&diff), "identical");
     }
 }

@@ -24,5 +24,5 @@ pub(crate) fn keyed<T: Send + Sync + 'static>(
 }
 
 fn list(items: Arc<dyn Fn() -> Vec<Item> + Send + Sync>) -> AnyView {
-    view! { <For each=move || items() key=|(key, _)| key.clone() children=|(_, make)| make()/> }.into_any()
+    view! { <For each=move || items() key=|(key, _)| key.clone() children=|(_, render)| render()/> }.into_any()
 }

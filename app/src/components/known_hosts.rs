@@ -5,7 +5,7 @@ use super::{
     button::Button,
     dialog::Dialog,
     field::{CheckBox, TextArea},
-    form::{form, yes_or_cancel},
+    form::{dialog_buttons, form},
     task::Task,
     toast::Toasts,
 };
@@ -17,33 +17,33 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action,
-    host_ca::{KnownHostsLines, LinesTaken},
+    host_ca::{KnownHostsImportResult, KnownHostsLines},
 };
 
 /// What was pasted into a form.
 #[derive(Clone, Copy)]
-pub(crate) struct KnownLines {
+pub(crate) struct KnownHostsInput {
     text: RwSignal<String>,
     host_cas: RwSignal<bool>,
 }
 
-impl KnownLines {
+impl KnownHostsInput {
     /// Nothing yet.
     pub(crate) fn new() -> Self {
         Self { text: RwSignal::new(String::new()), host_cas: RwSignal::new(false) }
     }
 
     /// What is sent.
-    pub(crate) fn pasted(self) -> KnownHostsLines {
+    pub(crate) fn to_request(self) -> KnownHostsLines {
         KnownHostsLines { known_hosts: self.text.get_untracked(), host_cas: self.host_cas.get_untracked() }
     }
 
     /// The field, and what is asked where authorities are among the lines.
     pub(crate) fn fields(self, task: Task, rows: u32, hint: &'static str) -> AnyView {
-        let authorities = memo(move || self.text.with(|text| has_authorities(text)));
+        let show_ca_option = memo(move || self.text.with(|text| has_authorities(text)));
         view! {
-            <TextArea label="known_hosts entries" name="known_hosts" value=self.text error=task.field("known_hosts") rows=rows hint=hint/>
-            {move || authorities.get().then(|| view! {
+            <TextArea label="known_hosts entries" name="known_hosts" value=self.text error=task.field_error("known_hosts") rows=rows hint=hint/>
+            {move || show_ca_option.get().then(|| view! {
                 <CheckBox label="Also trust the certificate authorities in these entries, and all hosts with a certificate \
                  signed by them" name="host_cas" value=self.host_cas/>
             })}
@@ -57,22 +57,22 @@ fn has_authorities(text: &str) -> bool {
 }
 
 /// What became of hosts, in one sentence.
-fn said(taken: &LinesTaken) -> String {
+fn result_summary(result: &KnownHostsImportResult) -> String {
     let hosts = |names: &[String]| format::plural(names.len(), "host");
     let mut parts = Vec::new();
-    parts.extend((!taken.trusted.is_empty()).then(|| format!("{} trusted", hosts(&taken.trusted))));
+    parts.extend((!result.trusted.is_empty()).then(|| format!("{} trusted", hosts(&result.trusted))));
     parts.extend(
-        (!taken.refused.is_empty())
-            .then(|| format!("{} rejected: {}", hosts(&taken.refused), taken.refused.join(", "))),
+        (!result.refused.is_empty())
+            .then(|| format!("{} rejected: {}", hosts(&result.refused), result.refused.join(", "))),
     );
-    parts.extend((!taken.waiting.is_empty()).then(|| format!("{} pending verification", hosts(&taken.waiting))));
-    parts.extend((!taken.host_cas.is_empty()).then(|| format!("host CA {} trusted", taken.host_cas.join(", "))));
+    parts.extend((!result.waiting.is_empty()).then(|| format!("{} pending verification", hosts(&result.waiting))));
+    parts.extend((!result.host_cas.is_empty()).then(|| format!("host CA {} trusted", result.host_cas.join(", "))));
     if parts.is_empty() { "The hosts in these entries are already trusted".into() } else { parts.join("; ") }
 }
 
 /// The button that holds all hosts that wait against pasted lines, with its dialog.
 pub(crate) fn paste_button() -> AnyView {
-    if !Session::get().may(Action::ManageHosts) {
+    if !Session::get().can(Action::ManageHosts) {
         return ().into_any();
     }
     let open = RwSignal::new(false);
@@ -86,18 +86,18 @@ pub(crate) fn paste_button() -> AnyView {
 }
 
 fn paste_form(open: RwSignal<bool>) -> AnyView {
-    let (lines, task, toasts) = (KnownLines::new(), Task::new(), Toasts::get());
+    let (lines, task, toasts) = (KnownHostsInput::new(), Task::new(), Toasts::get());
     let submit = Callback::new(move |()| {
         task.run(move || async move {
-            let taken = rpc::hosts::paste_known_hosts(lines.pasted()).await?;
-            toasts.say(said(&taken));
+            let result = rpc::hosts::paste_known_hosts(lines.to_request()).await?;
+            toasts.show(result_summary(&result));
             let _ = open.try_set(false);
             Ok(())
         });
     });
     let hint = "Paste entries from a trusted machine, or ssh-keyscan output from a trusted network. Hosts with a matching \
      key are trusted.";
-    form(task, submit, lines.fields(task, 8, hint), yes_or_cancel("Verify", task, open))
+    form(task, submit, lines.fields(task, 8, hint), dialog_buttons("Verify", task, open))
 }
 
 #[cfg(test)]
@@ -105,24 +105,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn authorities_are_asked_about_only_where_there_are_some() {
+    fn detects_cert_authority_lines() {
         assert!(has_authorities("db1 ssh-ed25519 AAAA\n @cert-authority *.corp ssh-ed25519 AAAA"));
         assert!(!has_authorities("db1 ssh-ed25519 AAAA @cert-authority\n@revoked * ssh-ed25519 AAAA"));
     }
 
     #[test]
-    fn what_became_of_the_hosts_is_one_sentence() {
+    fn summarizes_the_result_in_one_sentence() {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        let taken = LinesTaken {
+        let result = KnownHostsImportResult {
             trusted: names(&["a", "b"]),
             refused: names(&["c"]),
             waiting: names(&["d"]),
             host_cas: names(&["corp"]),
         };
         assert_eq!(
-            said(&taken),
+            result_summary(&result),
             "2 hosts trusted; 1 host rejected: c; 1 host pending verification; host CA corp trusted"
         );
-        assert_eq!(said(&LinesTaken::default()), "The hosts in these entries are already trusted");
+        assert_eq!(
+            result_summary(&KnownHostsImportResult::default()),
+            "The hosts in these entries are already trusted"
+        );
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{
     field::Field,
-    form::{form, yes_or_cancel},
+    form::{dialog_buttons, form},
     task::Task,
     toast::Toasts,
 };
@@ -12,7 +12,8 @@ use leptos::prelude::*;
 use std::{future::Future, pin::Pin, sync::Arc};
 
 /// Sends labels to the console.
-pub(crate) type Save = Arc<dyn Fn(Vec<String>) -> Pin<Box<dyn Future<Output = Result<(), AppError>>>> + Send + Sync>;
+pub(crate) type SaveLabels =
+    Arc<dyn Fn(Vec<String>) -> Pin<Box<dyn Future<Output = Result<(), AppError>>>> + Send + Sync>;
 
 /// The labels of what a page is about; nothing where there are none.
 pub(crate) fn label_list(labels: Memo<Vec<String>>) -> AnyView {
@@ -27,20 +28,20 @@ pub(crate) fn label_list(labels: Memo<Vec<String>>) -> AnyView {
 }
 
 /// The words of a field.
-pub(crate) fn words(typed: RwSignal<String>) -> Vec<String> {
-    typed.with_untracked(|typed| typed.split_whitespace().map(str::to_owned).collect())
+pub(crate) fn parse_labels(input: RwSignal<String>) -> Vec<String> {
+    input.with_untracked(|input| input.split_whitespace().map(str::to_owned).collect())
 }
 
 /// The form that replaces them, in the dialog that is `open`.
-pub(crate) fn label_form(now: &[String], open: RwSignal<bool>, save: Save) -> AnyView {
-    let (typed, task, toasts) = (RwSignal::new(now.join(" ")), Task::new(), Toasts::get());
+pub(crate) fn label_form(current: &[String], open: RwSignal<bool>, save: SaveLabels) -> AnyView {
+    let (input, task, toasts) = (RwSignal::new(current.join(" ")), Task::new(), Toasts::get());
     let submit = Callback::new(move |()| {
         let save = Arc::clone(&save);
         task.run(move || {
-            let saved = save(words(typed));
+            let request = save(parse_labels(input));
             async move {
-                saved.await?;
-                toasts.say("Labels saved");
+                request.await?;
+                toasts.show("Labels saved");
                 let _ = open.try_set(false);
                 Ok(())
             }
@@ -50,11 +51,11 @@ pub(crate) fn label_form(now: &[String], open: RwSignal<bool>, save: Save) -> An
         <Field
             label="Labels"
             name="labels"
-            value=typed
+            value=input
             mono=true
-            error=task.field("labels")
+            error=task.field_error("labels")
             hint="key=value, separated by spaces: env=prod team=db"
         />
     };
-    form(task, submit, field.into_any(), yes_or_cancel("Save", task, open))
+    form(task, submit, field.into_any(), dialog_buttons("Save", task, open))
 }

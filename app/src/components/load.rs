@@ -5,26 +5,26 @@
 use super::problem::problem_page;
 use crate::data::Boxed;
 use crate::{
-    data::{Data, Waiting},
+    data::{PageData, ViewLoader},
     error::AppError,
 };
 use leptos::prelude::*;
 use serde::{Serialize, de::DeserializeOwned};
 
 /// `content` of what `data` came to, a skeleton before, the problem instead.
-pub(crate) fn load<T>(data: Data<T>, content: impl Fn(T) -> AnyView + Send + Sync + 'static) -> AnyView
+pub(crate) fn load<T>(data: PageData<T>, content: impl Fn(T) -> AnyView + Send + Sync + 'static) -> AnyView
 where
     T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static,
 {
     boundary(data.view(content))
 }
 
-fn boundary(waiting: Waiting) -> AnyView {
-    let shown = move || {
-        let shown = waiting();
-        Suspend::new(async move { shown.await.unwrap_or_else(|AppError(problem)| problem_page(&problem)) })
+fn boundary(load_view: ViewLoader) -> AnyView {
+    let content = move || {
+        let content = load_view();
+        Suspend::new(async move { content.await.unwrap_or_else(|AppError(problem)| problem_page(&problem)) })
     };
-    view! { <Transition fallback=skeleton>{shown}</Transition> }.boxed()
+    view! { <Transition fallback=skeleton>{content}</Transition> }.boxed()
 }
 
 /// Grey lines where text will be; they appear after 150 ms (in the style).

@@ -8,22 +8,22 @@ use web_sys::{Element, HtmlElement, Node};
 
 /// What an entry does.
 #[derive(Clone, Copy)]
-pub(crate) enum Does {
+pub(crate) enum MenuAction {
     /// It leads to this path.
-    Go(Signal<String>),
+    Link(Signal<String>),
     /// It does something on this page.
-    Press(Callback<()>),
+    Run(Callback<()>),
     /// It leads to this path, unless there is a reason against it, which is shown instead.
-    GoUnless(Signal<String>, Signal<Option<String>>),
+    ConditionalLink(Signal<String>, Signal<Option<String>>),
 }
 
 /// An entry: its words and what it does.
-pub(crate) type Entry = (&'static str, Does);
+pub(crate) type MenuEntry = (&'static str, MenuAction);
 
 #[derive(Clone, Copy)]
 struct Menu {
     open: RwSignal<bool>,
-    around: NodeRef<html::Div>,
+    container: NodeRef<html::Div>,
     button: NodeRef<html::Button>,
     list: NodeRef<html::Ul>,
 }
@@ -33,31 +33,31 @@ struct Menu {
 pub(crate) fn menu(
     label: &'static str,
     (class, content): (&'static str, AnyView),
-    about: Signal<String>,
-    entries: Vec<Entry>,
+    description: Signal<String>,
+    entries: Vec<MenuEntry>,
 ) -> AnyView {
     let menu =
-        Menu { open: RwSignal::new(false), around: NodeRef::new(), button: NodeRef::new(), list: NodeRef::new() };
+        Menu { open: RwSignal::new(false), container: NodeRef::new(), button: NodeRef::new(), list: NodeRef::new() };
     Effect::new(move |_| {
         if let Some(list) = menu.list.get() {
             focus(list.first_element_child());
         }
     });
-    let entries = move || entries.iter().map(|(words, does)| menu.entry(words, *does)).collect_view();
+    let entries = move || entries.iter().map(|(text, action)| menu.entry(text, *action)).collect_view();
     let list = move || {
         view! {
             <div class="menu">
-                <p class="menu-about">{move || about.get()}</p>
+                <p class="menu-about">{move || description.get()}</p>
                 <ul node_ref=menu.list role="menu" aria-label=label>{entries()}</ul>
             </div>
         }
     };
     view! {
         <div
-            node_ref=menu.around
+            node_ref=menu.container
             class="menu-around"
-            on:keydown=move |event| menu.key(&event)
-            on:focusout=move |event| menu.left(&event)
+            on:keydown=move |event| menu.on_keydown(&event)
+            on:focusout=move |event| menu.on_focus_out(&event)
         >
             <button
                 node_ref=menu.button
@@ -76,25 +76,25 @@ pub(crate) fn menu(
 }
 
 impl Menu {
-    fn entry(self, words: &'static str, does: Does) -> AnyView {
+    fn entry(self, text: &'static str, action: MenuAction) -> AnyView {
         // Safari gives the focus by mouse only to what has a tabindex; without it the menu would close before the click.
-        match does {
-            Does::Go(href) => view! {
+        match action {
+            MenuAction::Link(href) => view! {
                 <li role="none">
-                    <a role="menuitem" tabindex="-1" class="menu-item" href=move || href.get() on:click=move |_| self.close()>{words}</a>
+                    <a role="menuitem" tabindex="-1" class="menu-item" href=move || href.get() on:click=move |_| self.close()>{text}</a>
                 </li>
             }
             .boxed(),
-            Does::GoUnless(href, refusal) => match refusal.get_untracked() {
-                None => self.entry(words, Does::Go(href)),
-                Some(why) => view! {
+            MenuAction::ConditionalLink(href, disabled_reason) => match disabled_reason.get_untracked() {
+                None => self.entry(text, MenuAction::Link(href)),
+                Some(reason) => view! {
                     <li role="none">
-                        <span role="menuitem" tabindex="-1" class="menu-item" aria-disabled="true">{words}<small>{why}</small></span>
+                        <span role="menuitem" tabindex="-1" class="menu-item" aria-disabled="true">{text}<small>{reason}</small></span>
                     </li>
                 }
                 .boxed(),
             },
-            Does::Press(press) => view! {
+            MenuAction::Run(callback) => view! {
                 <li role="none">
                     <button
                         type="button"
@@ -103,10 +103,10 @@ impl Menu {
                         class="menu-item"
                         on:click=move |_| {
                             self.close();
-                            press.try_run(());
+                            callback.try_run(());
                         }
                     >
-                        {words}
+                        {text}
                     </button>
                 </li>
             }
@@ -121,33 +121,36 @@ impl Menu {
         }
     }
 
-    fn key(self, event: &ev::KeyboardEvent) {
+    fn on_keydown(self, event: &ev::KeyboardEvent) {
         let key = event.key();
         match (self.open.get_untracked(), key.as_str()) {
             (true, "Escape") => self.close(),
-            (true, "ArrowDown" | "ArrowUp" | "Home" | "End") => self.step(event, &key),
+            (true, "ArrowDown" | "ArrowUp" | "Home" | "End") => self.move_focus(event, &key),
             (false, "ArrowDown") => self.open.set(true),
             _ => return,
         }
         event.prevent_default();
     }
 
-    fn step(self, event: &ev::KeyboardEvent, key: &str) {
+    fn move_focus(self, event: &ev::KeyboardEvent, key: &str) {
         let Some(list) = self.list.get_untracked() else { return };
         let target = event.target().and_then(|target| target.dyn_into::<Element>().ok());
-        let at = target.and_then(|element| element.closest("li").ok().flatten());
+        let item = target.and_then(|element| element.closest("li").ok().flatten());
         focus(match key {
-            "ArrowDown" => at.and_then(|at| at.next_element_sibling()).or_else(|| list.first_element_child()),
-            "ArrowUp" => at.and_then(|at| at.previous_element_sibling()).or_else(|| list.last_element_child()),
+            "ArrowDown" => item.and_then(|item| item.next_element_sibling()).or_else(|| list.first_element_child()),
+            "ArrowUp" => item.and_then(|item| item.previous_element_sibling()).or_else(|| list.last_element_child()),
             "End" => list.last_element_child(),
             _ => list.first_element_child(),
         });
     }
 
     /// Closes when the focus goes somewhere else.
-    fn left(self, event: &ev::FocusEvent) {
-        let to = event.related_target().and_then(|target| target.dyn_into::<Node>().ok());
-        let inside = self.around.get_untracked().is_some_and(|around| to.is_some() && around.contains(to.as_ref()));
+    fn on_focus_out(self, event: &ev::FocusEvent) {
+        let next_focus = event.related_target().and_then(|target| target.dyn_into::<Node>().ok());
+        let inside = self
+            .container
+            .get_untracked()
+            .is_some_and(|container| next_focus.is_some() && container.contains(next_focus.as_ref()));
         if !inside {
             self.open.set(false);
         }

@@ -12,31 +12,31 @@ const ACTION: &str = "Action";
 
 /// One place to go to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
-    words: String,
+pub(crate) struct PaletteEntry {
+    label: String,
     kind: &'static str,
     href: String,
 }
 
 /// The places whose words hold all words of `typed`; those that start with it first. At most 12.
-fn matching(places: &[Place], typed: &str) -> Vec<Place> {
-    let typed = typed.to_lowercase();
-    let mut found: Vec<&Place> = places
+fn matching(entries: &[PaletteEntry], query: &str) -> Vec<PaletteEntry> {
+    let query = query.to_lowercase();
+    let mut results: Vec<&PaletteEntry> = entries
         .iter()
-        .filter(|place| {
-            let text = format!("{} {}", place.words, place.kind).to_lowercase();
-            typed.split_whitespace().all(|word| text.contains(word))
+        .filter(|entry| {
+            let text = format!("{} {}", entry.label, entry.kind).to_lowercase();
+            query.split_whitespace().all(|word| text.contains(word))
         })
         .collect();
-    crate::order::sort_by_key(&mut found, |place| !place.words.to_lowercase().starts_with(typed.trim()));
-    found.into_iter().take(12).cloned().collect()
+    crate::sorting::sort_by_key(&mut results, |entry| !entry.label.to_lowercase().starts_with(query.trim()));
+    results.into_iter().take(12).cloned().collect()
 }
 
 /// The palette's state.
 #[derive(Clone, Copy)]
 pub(crate) struct Palette {
     open: RwSignal<bool>,
-    hosts: RwSignal<Vec<Place>>,
+    hosts: RwSignal<Vec<PaletteEntry>>,
     session: Session,
 }
 
@@ -58,26 +58,27 @@ impl Palette {
 
     /// Opens it, when somebody is logged in.
     pub(crate) fn show(self) {
-        if !self.session.present() {
+        if !self.session.is_active() {
             return;
         }
         self.open.set(true);
         spawn_local(async move {
             if let Ok(hosts) = rpc::hosts::hosts().await {
-                let places = hosts.iter().map(|h| place(h.name.clone(), "Host", routes::host(&h.id))).collect();
-                self.hosts.set(places);
+                let entries =
+                    hosts.iter().map(|h| palette_entry(h.name.clone(), "Host", routes::host(&h.id))).collect();
+                self.hosts.set(entries);
             }
         });
     }
 }
 
-fn place(words: impl Into<String>, kind: &'static str, href: impl Into<String>) -> Place {
-    Place { words: words.into(), kind, href: href.into() }
+fn palette_entry(label: impl Into<String>, kind: &'static str, href: impl Into<String>) -> PaletteEntry {
+    PaletteEntry { label: label.into(), kind, href: href.into() }
 }
 
-fn pages(rights: &Rights) -> Vec<Place> {
-    let page = |words: &str, href: &str| place(words, "Page", href);
-    let mut all = vec![
+fn page_entries(rights: &Rights) -> Vec<PaletteEntry> {
+    let page = |label: &str, href: &str| palette_entry(label, "Page", href);
+    let mut entries = vec![
         page("Clusters", routes::FLEET),
         page("Hosts", routes::HOSTS),
         page("Operations", routes::OPERATIONS),
@@ -90,18 +91,18 @@ fn pages(rights: &Rights) -> Vec<Place> {
         (Action::ManageHosts, "Add hosts", ACTION, routes::ADD_HOSTS),
         (Action::ViewAudit, "Audit log", "Page", routes::AUDIT),
     ];
-    let may = |action: Action| rights.allows(action, &Scope::Global);
-    let settings = routes::SETTINGS_PAGES.into_iter().filter(|(.., action)| action.is_none_or(may));
-    all.extend(settings.map(|(href, words, _)| place(words, "Settings", href)));
-    let mine = gated.into_iter().filter(|(action, ..)| may(*action));
-    all.extend(mine.map(|(_, words, kind, href)| place(words, kind, href)));
-    all
+    let is_allowed = |action: Action| rights.allows(action, &Scope::Global);
+    let settings = routes::SETTINGS_PAGES.into_iter().filter(|(.., action)| action.is_none_or(is_allowed));
+    entries.extend(settings.map(|(href, label, _)| palette_entry(label, "Settings", href)));
+    let allowed = gated.into_iter().filter(|(action, ..)| is_allowed(*action));
+    entries.extend(allowed.map(|(_, label, kind, href)| palette_entry(label, kind, href)));
+    entries
 }
 
 /// What there is of a cluster besides its overview: its pages, then what can be begun.
-fn of_cluster(rights: &Rights, id: &ClusterId, name: &str) -> Vec<Place> {
+fn cluster_entries(rights: &Rights, id: &ClusterId, name: &str) -> Vec<PaletteEntry> {
     let scope = Scope::Cluster(id.clone());
-    let all = [
+    let subpages = [
         (Action::ViewClusters, "metrics", "Page", routes::cluster_metrics(id)),
         (Action::ViewKeys, "keys", "Page", routes::cluster_keys(id)),
         (Action::ViewKeys, "leases", "Page", routes::cluster_leases(id)),
@@ -112,10 +113,10 @@ fn of_cluster(rights: &Rights, id: &ClusterId, name: &str) -> Vec<Place> {
         (Action::ViewOperations, "operations", "Page", routes::cluster_operations(id)),
     ];
     let actions = OperationKind::ALL.iter().filter_map(|&kind| {
-        Some((kinds::permission(kind), kinds::start(kind).1?, ACTION, kinds::path(id, kind, None)))
+        Some((kinds::permission(kind), kinds::entry_point(kind).1?, ACTION, kinds::path(id, kind, None)))
     });
-    let mine = all.into_iter().chain(actions).filter(|(action, ..)| rights.allows(*action, &scope));
-    mine.map(|(_, words, kind, href)| place(format!("{name}: {words}"), kind, href)).collect()
+    let allowed = subpages.into_iter().chain(actions).filter(|(action, ..)| rights.allows(*action, &scope));
+    allowed.map(|(_, label, kind, href)| palette_entry(format!("{name}: {label}"), kind, href)).collect()
 }
 
 /// The dialog.
@@ -123,59 +124,59 @@ fn of_cluster(rights: &Rights, id: &ClusterId, name: &str) -> Vec<Place> {
 pub(crate) fn PaletteDialog(palette: Palette) -> AnyView {
     let live = Live::get();
     let session = Session::get();
-    let typed = RwSignal::new(String::new());
-    let chosen = RwSignal::new(0usize);
+    let query = RwSignal::new(String::new());
+    let selected = RwSignal::new(0usize);
     // Names alone: a cluster's view is another one at each tick, and would make every entry anew.
     let clusters = memo(move || if palette.open.get() { live.names() } else { Vec::new() });
-    let found = memo(move || {
+    let results = memo(move || {
         if !palette.open.get() {
             return Vec::new();
         }
-        let (clusters, typed) = (clusters.read(), typed.read());
-        let mut all: Vec<Place> =
-            clusters.iter().map(|(id, name)| place(name.clone(), "Cluster", routes::cluster(id))).collect();
-        all.extend(palette.hosts.get());
+        let (clusters, query) = (clusters.read(), query.read());
+        let mut candidates: Vec<PaletteEntry> =
+            clusters.iter().map(|(id, name)| palette_entry(name.clone(), "Cluster", routes::cluster(id))).collect();
+        candidates.extend(palette.hosts.get());
         if let Some(rights) = session.rights() {
-            all.extend(pages(&rights));
+            candidates.extend(page_entries(&rights));
             // Of every cluster there is much: not before somebody says which.
-            if !typed.trim().is_empty() {
-                clusters.iter().for_each(|(id, name)| all.extend(of_cluster(&rights, id, name)));
+            if !query.trim().is_empty() {
+                clusters.iter().for_each(|(id, name)| candidates.extend(cluster_entries(&rights, id, name)));
             }
         }
-        matching(&all, &typed)
+        matching(&candidates, &query)
     });
     let navigator = Navigator::get();
-    let go = move |place: Place| {
+    let navigate = move |entry: PaletteEntry| {
         palette.open.set(false);
-        typed.set(String::new());
-        chosen.set(0);
-        navigator.go(place.href);
+        query.set(String::new());
+        selected.set(0);
+        navigator.go(entry.href);
     };
     let on_key = move |event: ev::KeyboardEvent| {
-        let count = found.with_untracked(Vec::len).max(1);
+        let count = results.with_untracked(Vec::len).max(1);
         match event.key().as_str() {
-            "ArrowDown" => chosen.update(|n| *n = (*n + 1) % count),
-            "ArrowUp" => chosen.update(|n| *n = (*n + count - 1) % count),
+            "ArrowDown" => selected.update(|n| *n = (*n + 1) % count),
+            "ArrowUp" => selected.update(|n| *n = (*n + count - 1) % count),
             "Enter" => {
-                if let Some(place) = found.with_untracked(|f| f.get(chosen.get_untracked()).cloned()) {
-                    go(place);
+                if let Some(entry) = results.with_untracked(|f| f.get(selected.get_untracked()).cloned()) {
+                    navigate(entry);
                 }
             }
             _ => return,
         }
         event.prevent_default();
     };
-    let option = move |(i, place): (usize, Place)| {
-        let (words, kind) = (place.words.clone(), place.kind);
+    let option = move |(i, entry): (usize, PaletteEntry)| {
+        let (label, kind) = (entry.label.clone(), entry.kind);
         view! {
             <li
                 id=format!("palette-{i}")
                 role="option"
                 class="palette-place"
-                aria-selected=move || (chosen.get() == i).to_string()
-                on:click=move |_| go(place.clone())
+                aria-selected=move || (selected.get() == i).to_string()
+                on:click=move |_| navigate(entry.clone())
             >
-                <span>{words}</span><span class="muted">{kind}</span>
+                <span>{label}</span><span class="muted">{kind}</span>
             </li>
         }
         .boxed()
@@ -196,19 +197,19 @@ pub(crate) fn PaletteDialog(palette: Palette) -> AnyView {
                 aria-label="Go to"
                 aria-expanded="true"
                 aria-controls="palette-list"
-                aria-activedescendant=move || format!("palette-{}", chosen.get())
+                aria-activedescendant=move || format!("palette-{}", selected.get())
                 placeholder="Search clusters, hosts, pages and actions"
                 autocomplete="off"
                 spellcheck="false"
-                prop:value=move || typed.get()
+                prop:value=move || query.get()
                 on:input=move |event| {
-                    typed.set(event_target_value(&event));
-                    chosen.set(0);
+                    query.set(event_target_value(&event));
+                    selected.set(0);
                 }
                 on:keydown=on_key
             />
             <ul class="palette-list" id="palette-list" role="listbox" aria-label="Results">
-                {move || found.get().into_iter().enumerate().map(option).collect_view()}
+                {move || results.get().into_iter().enumerate().map(option).collect_view()}
             </ul>
         </Dialog>
     }
@@ -221,20 +222,25 @@ mod tests {
     use quorate_domain::Role;
 
     #[test]
-    fn every_page_of_the_settings_is_offered_to_whoever_may_see_it() {
-        let offered = |role, typed| matching(&pages(&Rights::of(role)), typed).into_iter().map(|p| p.href).next();
+    fn offers_settings_pages_according_to_role() {
+        let offered =
+            |role, query| matching(&page_entries(&Rights::from_role(role)), query).into_iter().map(|p| p.href).next();
         assert_eq!(offered(Role::Admin, "single sign").as_deref(), Some(routes::SIGN_ON));
         assert_eq!(offered(Role::Viewer, "single sign"), None);
-        let all = pages(&Rights::of(Role::Admin));
-        assert!(routes::SETTINGS_PAGES.iter().all(|(href, ..)| all.iter().any(|place| place.href == *href)));
+        let entries = page_entries(&Rights::from_role(Role::Admin));
+        assert!(routes::SETTINGS_PAGES.iter().all(|(href, ..)| entries.iter().any(|entry| entry.href == *href)));
     }
 
     #[test]
-    fn what_starts_with_the_typed_comes_first() {
-        let places = [place("Add hosts", "Page", "/a"), place("Hosts", "Page", "/h"), place("lab1", "Host", "/l")];
-        let words = |typed| matching(&places, typed).into_iter().map(|p| p.words).collect::<Vec<_>>();
-        assert_eq!(words("host"), ["Hosts", "Add hosts", "lab1"]);
-        assert_eq!(words("lab host"), ["lab1"]);
-        assert!(words("zzz").is_empty());
+    fn ranks_prefix_matches_first() {
+        let entries = [
+            palette_entry("Add hosts", "Page", "/a"),
+            palette_entry("Hosts", "Page", "/h"),
+            palette_entry("lab1", "Host", "/l"),
+        ];
+        let labels = |query| matching(&entries, query).into_iter().map(|p| p.label).collect::<Vec<_>>();
+        assert_eq!(labels("host"), ["Hosts", "Add hosts", "lab1"]);
+        assert_eq!(labels("lab host"), ["lab1"]);
+        assert!(labels("zzz").is_empty());
     }
 }

@@ -3,12 +3,12 @@
 
 use super::{
     badge::{Tone, badge},
-    button::{Button, Look},
+    button::{Button, ButtonVariant},
     checks,
     copy::copy_text,
     field::Field,
     icon::Icon,
-    print::{print_button, print_head},
+    print::{print_button, print_header},
     problem::ProblemBox,
     steps::step_list,
     task::Task,
@@ -22,11 +22,11 @@ use quorate_domain::{
     cluster::ClusterView,
     operation::OperationKind,
     plan::{PlanView, StartRequest, Verdict},
-    quorum::Change,
+    quorum::MembershipChange,
 };
 
 /// `can be rolled back through step 5`, as the heading says it.
-fn way_back(plan: &PlanView) -> String {
+fn rollback_summary(plan: &PlanView) -> String {
     match plan.point_of_no_return {
         None => "can be rolled back at any step".into(),
         Some(0) => "cannot be rolled back".into(),
@@ -35,10 +35,10 @@ fn way_back(plan: &PlanView) -> String {
 }
 
 /// The name of the cluster that `plan` is about: one that is there, or the one that it makes.
-fn cluster_of(plan: &PlanView) -> String {
+fn cluster_name(plan: &PlanView) -> String {
     let param = |name: &str| plan.params.get(name).and_then(|value| value.as_str()).unwrap_or_default();
-    let known = param("cluster").parse().ok().and_then(|id| untrack(|| Live::get().cluster(&id)));
-    let name = known.map(|view| view.with_untracked(|view| view.name.clone()));
+    let existing = param("cluster").parse().ok().and_then(|id| untrack(|| Live::get().cluster(&id)));
+    let name = existing.map(|view| view.with_untracked(|view| view.name.clone()));
     name.unwrap_or_else(|| if param("name").is_empty() { param("cluster") } else { param("name") }.to_owned())
 }
 
@@ -47,7 +47,7 @@ fn is_safe_removal(plan: &PlanView, view: &ClusterView) -> bool {
     let member = plan.params.get("member").and_then(|value| value.as_str()).and_then(|id| id.parse::<MemberId>().ok());
     // The view can be stale, so the plan's own quorum check must agree.
     let checked = plan.checks.iter().any(|check| check.name == "quorum" && check.verdict == Verdict::Pass);
-    let verdict = member.map(|member| view.roster().judge(&Change::Remove(member)));
+    let verdict = member.map(|member| view.roster().evaluate(&MembershipChange::Remove(member)));
     plan.kind == OperationKind::RemoveMember.name()
         && checked
         && verdict.is_some_and(|verdict| verdict.refused.is_none() && verdict.after.can_lose() > 0)
@@ -63,12 +63,12 @@ fn name_to_type(plan: &PlanView, live: Live) -> Option<String> {
 }
 
 /// The request that starts `plan` as it stands on screen.
-fn start_request(plan: &PlanView, typed: &str, reason: &str) -> StartRequest {
+fn start_request(plan: &PlanView, confirmation: &str, reason: &str) -> StartRequest {
     StartRequest {
         kind: plan.kind.clone(),
         params: plan.params.clone(),
         digest: plan.digest.clone(),
-        confirm: plan.confirm.as_ref().map(|_| typed.to_owned()),
+        confirm: plan.confirm.as_ref().map(|_| confirmation.to_owned()),
         reason: Some(reason.trim().to_owned()).filter(|reason| !reason.is_empty()),
     }
 }
@@ -78,21 +78,21 @@ fn start_request(plan: &PlanView, typed: &str, reason: &str) -> StartRequest {
 pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback<()>) -> AnyView {
     let plan = RwSignal::new(plan);
     let changed = RwSignal::new(false);
-    let (typed, reason) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
+    let (confirmation, reason) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
     let live = Live::get();
     let required = memo(move || plan.with(|p| name_to_type(p, live)));
     let task = Task::new();
     let navigator = Navigator::get();
-    let started = Callback::new(move |id: OperationId| {
+    let on_started = Callback::new(move |id: OperationId| {
         navigator.go(routes::operation(&id));
     });
-    let asked = Callback::new(move |id: ApprovalId| {
+    let on_approval_requested = Callback::new(move |id: ApprovalId| {
         navigator.go(routes::approval(&id));
     });
     let start = Callback::new(move |()| {
         // The API always expects the confirmation, so send it for the user if none has to be typed.
         let name = if required.with_untracked(Option::is_some) {
-            typed.get_untracked()
+            confirmation.get_untracked()
         } else {
             plan.with_untracked(|p| p.confirm.clone()).unwrap_or_default()
         };
@@ -100,34 +100,34 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
         task.run(move || {
             let request = request.clone();
             async move {
-                let answer = rpc::operations::start(request).await?;
-                if let Some(operation) = answer.operation {
-                    started.try_run(operation);
+                let response = rpc::operations::start(request).await?;
+                if let Some(operation) = response.operation {
+                    on_started.try_run(operation);
                 }
-                if let Some(request) = answer.request {
-                    asked.try_run(request);
+                if let Some(request) = response.request {
+                    on_approval_requested.try_run(request);
                 }
-                if let Some(new) = answer.changed {
+                if let Some(updated_plan) = response.changed {
                     changed.set(true);
-                    plan.set(new);
+                    plan.set(updated_plan);
                 }
                 Ok(())
             }
         });
     });
-    let confirm = move || required.get().map(|name| confirm_field(&name, typed, task));
-    let may = Signal::derive(move || {
-        plan.with(PlanView::startable) && required.get().is_none_or(|name| name == typed.read().trim())
+    let confirm = move || required.get().map(|name| confirm_field(&name, confirmation, task));
+    let can_start = Signal::derive(move || {
+        plan.with(PlanView::can_start) && required.get().is_none_or(|name| name == confirmation.read().trim())
     });
     // A rule that was switched on since the plan was made says so at the field.
-    let missed = task.field("reason");
+    let reason_error = task.field_error("reason");
     Effect::new(move |_| {
-        if missed.with(Option::is_some) && !plan.with_untracked(|p| p.second_person) {
-            plan.update(|p| p.second_person = true);
+        if reason_error.with(Option::is_some) && !plan.with_untracked(|p| p.needs_approval) {
+            plan.update(|p| p.needs_approval = true);
         }
     });
-    let second = memo(move || plan.with(|p| p.second_person));
-    let label = Signal::derive(move || if second.get() { "Request approval" } else { run_label }.to_owned());
+    let needs_approval = memo(move || plan.with(|p| p.needs_approval));
+    let label = Signal::derive(move || if needs_approval.get() { "Request approval" } else { run_label }.to_owned());
     let toasts = Toasts::get();
     let runbook = Callback::new(move |()| copy_text(plan.with_untracked(|p| p.runbook.clone()), toasts, "Runbook"));
     view! {
@@ -136,16 +136,16 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
             {move || plan.with(review_body)}
             <div class="review-run">
                 {move || confirm()}
-                {move || second.get().then(|| second_person(reason, task))}
-                <ProblemBox problem=task.general()/>
+                {move || needs_approval.get().then(|| approval_fields(reason, task))}
+                <ProblemBox problem=task.general_error()/>
                 <div class="form-actions">
-                    <Button label=label look=Look::Primary busy=task.busy disabled=Signal::derive(move || !may.get()) on_press=start/>
+                    <Button label=label variant=ButtonVariant::Primary busy=task.busy disabled=Signal::derive(move || !can_start.get()) on_press=start/>
                     <Button label="Back" on_press=back/>
-                    <Button label="Copy as shell runbook" look=Look::Bare on_press=runbook/>
+                    <Button label="Copy as shell runbook" variant=ButtonVariant::Bare on_press=runbook/>
                     {print_button()}
                 </div>
                 <p class="muted" role="status">
-                    {move || plan.with(|p| !p.startable()).then_some("Fix the failed checks before you start this operation.")}
+                    {move || plan.with(|p| !p.can_start()).then_some("Fix the failed checks before you start this operation.")}
                 </p>
             </div>
         </section>
@@ -163,7 +163,7 @@ fn changed_note() -> AnyView {
     .boxed()
 }
 
-fn second_person(reason: RwSignal<String>, task: Task) -> AnyView {
+fn approval_fields(reason: RwSignal<String>, task: Task) -> AnyView {
     view! {
         <div class="note tone-info">
             {Icon::Info.view()}
@@ -173,39 +173,39 @@ fn second_person(reason: RwSignal<String>, task: Task) -> AnyView {
                  user approves this plan. The request expires after 24 hours."</p>
             </div>
         </div>
-        <Field label="Reason" name="reason" value=reason error=task.field("reason") hint="Shown to the approver"/>
+        <Field label="Reason" name="reason" value=reason error=task.field_error("reason") hint="Shown to the approver"/>
     }
     .boxed()
 }
 
-fn confirm_field(name: &str, typed: RwSignal<String>, task: Task) -> AnyView {
+fn confirm_field(name: &str, confirmation: RwSignal<String>, task: Task) -> AnyView {
     let name = name.to_owned();
     view! {
         <p>"To confirm, type "<strong>{name}</strong>"."</p>
-        <Field label="Name" name="confirm" value=typed error=task.field("confirm")/>
+        <Field label="Name" name="confirm" value=confirmation error=task.field_error("confirm")/>
     }
     .boxed()
 }
 
 /// One entry of a plan's `warnings`, styled as information if it is a note.
-fn remark(text: &str, is_note: bool) -> AnyView {
+fn warning_item(text: &str, is_note: bool) -> AnyView {
     let (class, icon) = if is_note { ("note tone-info", Icon::Info) } else { ("note tone-risk", Icon::Risk) };
     let text = text.to_owned();
     view! { <li class=class>{icon.view()}<p>{text}</p></li> }.boxed()
 }
 
 pub(crate) fn review_body(plan: &PlanView) -> AnyView {
-    let worst = checks::worst(&plan.checks);
-    let warnings = plan.warnings.iter().map(|text| remark(text, plan.notes.contains(text))).collect_view();
+    let worst = checks::worst_verdict(&plan.checks);
+    let warnings = plan.warnings.iter().map(|text| warning_item(text, plan.notes.contains(text))).collect_view();
     view! {
         <header class="review-head">
             <h2>{plan.title.clone()}</h2>
             <p class="muted">
                 "plan "<code>{format::short_id(&plan.digest)}</code>" · about "
-                {format::duration(u64::from(plan.expected_seconds) * 1000)}" · "{way_back(plan)}
+                {format::duration(u64::from(plan.expected_seconds) * 1000)}" · "{rollback_summary(plan)}
             </p>
         </header>
-        {print_head(cluster_of(plan), plan.digest.clone(), ("Reviewed by", untrack(|| Session::get().name())), None)}
+        {print_header(cluster_name(plan), plan.digest.clone(), ("Reviewed by", untrack(|| Session::get().name())), None)}
         <ul class="review-warnings">{warnings}</ul>
         <section class="panel" aria-label="Checks">
             <h3>"Checks "{badge(verdict_tone(worst), checks::tally(&plan.checks))}</h3>
@@ -235,7 +235,7 @@ mod tests {
             name: "quorum".into(),
             subject: String::new(),
             verdict,
-            answer: String::new(),
+            message: String::new(),
             advice: String::new(),
         };
         PlanView { kind: kind.name().into(), params: json!({ "member": "2" }), checks: vec![check], ..sample::plan() }

@@ -16,14 +16,14 @@ pub(crate) fn ProblemBox(#[prop(into)] problem: Signal<Option<Problem>>) -> AnyV
 /// The box.
 pub(crate) fn problem_view(problem: &Problem) -> AnyView {
     let path = use_location().pathname;
-    let login = problem.kind == ProblemKind::Unauthenticated && !path.with_untracked(|p| routes::stands_alone(p));
+    let show_login = problem.kind == ProblemKind::Unauthenticated && !path.with_untracked(|p| routes::is_standalone(p));
     view! {
         <div class="note tone-bad">
             {Icon::Bad.view()}
             <div>
                 <p class="note-title">{problem.title.clone()}</p>
                 {(!problem.detail.is_empty()).then(|| view! { <p>{problem.detail.clone()}</p> })}
-                {login.then(|| view! { <p><a href=routes::LOGIN rel="external">"Log in"</a></p> })}
+                {show_login.then(|| view! { <p><a href=routes::LOGIN rel="external">"Log in"</a></p> })}
             </div>
         </div>
     }

@@ -3,7 +3,7 @@
 //! refused goes on by itself afterwards, with what was reviewed, unless the dialog was closed; then nothing of what was typed stays.
 
 use super::{
-    button::{Button, Look},
+    button::{Button, ButtonVariant},
     dialog::Dialog,
     enrolment::CODE_HINT,
     field::Field,
@@ -22,57 +22,58 @@ use std::time::Duration;
 #[derive(Clone, Copy)]
 pub(crate) struct Reauth {
     open: RwSignal<bool>,
-    then: StoredValue<Option<Callback<()>>>,
+    on_success: StoredValue<Option<Callback<()>>>,
 }
 
 impl Reauth {
     /// Makes it for the page.
     pub(crate) fn provide() -> Self {
-        let reauth = Self { open: RwSignal::new(false), then: StoredValue::new(None) };
+        let reauth = Self { open: RwSignal::new(false), on_success: StoredValue::new(None) };
         provide_context(reauth);
         reauth
     }
 
     /// Asks for the password, then runs `then`.
-    pub(crate) fn ask(self, then: Callback<()>) {
-        self.then.set_value(Some(then));
+    pub(crate) fn prompt(self, on_success: Callback<()>) {
+        self.on_success.set_value(Some(on_success));
         self.open.set(true);
     }
 }
 
 /// How often the console is asked whether the provider's word has come.
-const ASKED_EVERY: Duration = Duration::from_secs(1);
+const SSO_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Reauth {
-    fn go_on(self) {
+    fn finish(self) {
         self.open.set(false);
-        if let Some(then) = self.then.get_value() {
-            then.try_run(());
+        if let Some(on_success) = self.on_success.get_value() {
+            on_success.try_run(());
         }
     }
 
     /// While the dialog waits for somebody without a password, whose proof comes in another tab.
-    fn hear_of_the_provider(self, session: Session) {
+    fn poll_for_sso(self, session: Session) {
         Effect::new(move |_| {
-            if !self.open.get() || session.password() {
+            if !self.open.get() || session.has_password() {
                 return;
             }
-            let asking = StoredValue::new(false);
-            let ask = move || {
-                if asking.try_get_value() != Some(false) {
+            let in_flight = StoredValue::new(false);
+            let poll = move || {
+                if in_flight.try_get_value() != Some(false) {
                     return;
                 }
-                asking.set_value(true);
+                in_flight.set_value(true);
                 spawn_local(async move {
-                    let now = rpc::access::current_session().await;
-                    let _ = asking.try_set_value(false);
-                    let proved = matches!(now, Ok(Some(now)) if now.reauthenticated_until.is_some());
-                    if proved && self.open.try_get_untracked() == Some(true) {
-                        self.go_on();
+                    let current = rpc::access::current_session().await;
+                    let _ = in_flight.try_set_value(false);
+                    let reauthenticated =
+                        matches!(current, Ok(Some(current)) if current.reauthenticated_until.is_some());
+                    if reauthenticated && self.open.try_get_untracked() == Some(true) {
+                        self.finish();
                     }
                 });
             };
-            if let Ok(timer) = set_interval_with_handle(ask, ASKED_EVERY) {
+            if let Ok(timer) = set_interval_with_handle(poll, SSO_POLL_INTERVAL) {
                 on_cleanup(move || timer.clear());
             }
         });
@@ -90,16 +91,16 @@ pub(crate) fn ReauthDialog(reauth: Reauth) -> AnyView {
         busy.set(true);
         problem.set(None);
         spawn_local(async move {
-            let given = session.password().then(|| SecretInput::new(password.get_untracked()));
-            let asked = session.second_factor().then(|| SecretInput::new(code.get_untracked()));
-            let result = rpc::access::reauthenticate(given, asked).await;
+            let password_input = session.has_password().then(|| SecretInput::new(password.get_untracked()));
+            let code_input = session.has_second_factor().then(|| SecretInput::new(code.get_untracked()));
+            let result = rpc::access::reauthenticate(password_input, code_input).await;
             busy.set(false);
             password.set(String::new());
             code.set(String::new());
             match result {
                 // Whoever said “Not now” while the console thought about it meant that.
                 _ if !reauth.open.get_untracked() => {}
-                Ok(()) => reauth.go_on(),
+                Ok(()) => reauth.finish(),
                 Err(error) => problem.set(Some(error.0)),
             }
         });
@@ -112,12 +113,12 @@ pub(crate) fn ReauthDialog(reauth: Reauth) -> AnyView {
             problem.set(None);
         }
     });
-    reauth.hear_of_the_provider(session);
+    reauth.poll_for_sso(session);
     let title = Signal::derive(move || {
-        let title = if session.password() { "Confirm your password" } else { "Confirm your identity" };
+        let title = if session.has_password() { "Confirm your password" } else { "Confirm your identity" };
         title.to_owned()
     });
-    let types = move || session.password() || session.second_factor();
+    let has_inputs = move || session.has_password() || session.has_second_factor();
     view! {
         <Dialog open=reauth.open title=title>
             <form
@@ -129,16 +130,16 @@ pub(crate) fn ReauthDialog(reauth: Reauth) -> AnyView {
             >
                 <p>"This action requires reauthentication, which is valid for five minutes."</p>
                 <input type="hidden" name="username" autocomplete="username" value=session.name()/>
-                {move || session.password().then(|| view! {
+                {move || session.has_password().then(|| view! {
                     <Field label="Password" name="reauth_password" kind="password" autocomplete="current-password" value=password/>
                 })}
-                {move || session.second_factor().then(|| view! {
+                {move || session.has_second_factor().then(|| view! {
                     <Field label="Code" name="reauth_code" autocomplete="one-time-code" mono=true value=code hint=CODE_HINT/>
                 })}
-                {move || (!session.password()).then(at_the_provider)}
+                {move || (!session.has_password()).then(sso_link)}
                 <ProblemBox problem=problem/>
                 <div class="form-actions">
-                    {move || types().then(|| view! { <Button label="Continue" look=Look::Primary submit=true busy=busy/> })}
+                    {move || has_inputs().then(|| view! { <Button label="Continue" variant=ButtonVariant::Primary submit=true busy=busy/> })}
                     <Button label="Cancel" on_press=Callback::new(move |()| reauth.open.set(false))/>
                 </div>
             </form>
@@ -148,9 +149,9 @@ pub(crate) fn ReauthDialog(reauth: Reauth) -> AnyView {
 }
 
 /// The way of whoever has no password. It opens beside this page, so that what was reviewed stays.
-fn at_the_provider() -> AnyView {
+fn sso_link() -> AnyView {
     view! {
-        <p><a class="button" href=routes::PROVIDER_AGAIN target="_blank" rel="external noopener">"Reauthenticate with single sign-on"</a></p>
+        <p><a class="button" href=routes::SSO_REAUTH target="_blank" rel="external noopener">"Reauthenticate with single sign-on"</a></p>
         <p class="muted" role="status">"The login page opens in a new tab. This page continues automatically after you log in."</p>
     }
     .boxed()

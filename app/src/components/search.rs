@@ -7,45 +7,45 @@ use leptos::{ev, prelude::*};
 use leptos_router::hooks::use_query_map;
 
 /// The part `name` of the page's query: what the URL says, and what is typed since.
-pub(crate) fn of_query(name: &'static str) -> RwSignal<String> {
+pub(crate) fn query_param_signal(name: &'static str) -> RwSignal<String> {
     let query = use_query_map();
-    let asked = memo(move || query.with(|query| query.get_str(name).unwrap_or_default().to_owned()));
-    let wanted = RwSignal::new(asked.get_untracked());
-    Effect::new(move |before: Option<String>| {
-        let now = asked.get();
-        if before.is_some_and(|before| before != now) {
-            wanted.set(now.clone());
+    let url_value = memo(move || query.with(|query| query.get_str(name).unwrap_or_default().to_owned()));
+    let text = RwSignal::new(url_value.get_untracked());
+    Effect::new(move |previous: Option<String>| {
+        let current = url_value.get();
+        if previous.is_some_and(|previous| previous != current) {
+            text.set(current.clone());
         }
-        now
+        current
     });
-    wanted
+    text
 }
 
 /// The field for `q`, on the page `page`; `settle` puts what was typed into the URL.
 pub(crate) fn search_field(
-    wanted: RwSignal<String>,
+    text: RwSignal<String>,
     page: &'static str,
     label: &'static str,
     placeholder: &'static str,
-    settle: Callback<()>,
+    on_commit: Callback<()>,
 ) -> AnyView {
     let submit = move |event: ev::SubmitEvent| {
         event.prevent_default();
-        settle.try_run(());
+        on_commit.try_run(());
     };
     view! {
         <form class="table-filter" role="search" action=page on:submit=submit>
             {Icon::Search.view()}
             <input
-                node_ref=text_ref(wanted)
+                node_ref=text_ref(text)
                 type="search"
                 name="q"
                 placeholder=placeholder
                 aria-label=label
-                value=wanted.get_untracked()
-                on:input=move |event| wanted.set(event_target_value(&event))
+                value=text.get_untracked()
+                on:input=move |event| text.set(event_target_value(&event))
                 on:change=move |_| {
-                    settle.try_run(());
+                    on_commit.try_run(());
                 }
             />
         </form>
@@ -54,16 +54,16 @@ pub(crate) fn search_field(
 }
 
 /// A field that narrows what is on the page and nothing else: what is typed is forgotten with the page.
-pub(crate) fn filter_field(label: String, placeholder: &'static str, wanted: RwSignal<String>) -> AnyView {
+pub(crate) fn filter_field(label: String, placeholder: &'static str, text: RwSignal<String>) -> AnyView {
     view! {
         <div class="table-filter">
             {Icon::Search.view()}
             <input
-                node_ref=text_ref(wanted)
+                node_ref=text_ref(text)
                 type="search"
                 placeholder=placeholder
                 aria-label=label
-                on:input=move |event| wanted.set(event_target_value(&event))
+                on:input=move |event| text.set(event_target_value(&event))
             />
         </div>
     }

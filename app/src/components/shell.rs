@@ -3,16 +3,16 @@
 
 use super::{
     icon::Icon,
-    menu::{Does, menu},
+    menu::{MenuAction, menu},
     palette::{Palette, PaletteDialog},
-    print::watch_prints,
+    print::expand_details_on_print,
     reauth::{Reauth, ReauthDialog},
     shortcuts::{Shortcuts, ShortcutsDialog},
     toast::ToastList,
 };
 use crate::{
     data::{Boxed, memo},
-    live::{Link, Live},
+    live::{Live, StreamState},
     navigate::Navigator,
     routes, rpc,
     session::Session,
@@ -23,31 +23,31 @@ use quorate_domain::Action;
 
 /// The frame.
 #[component]
-pub(crate) fn Frame(children: Children) -> AnyView {
+pub(crate) fn AppShell(children: Children) -> AnyView {
     let path = use_location().pathname;
-    let alone = memo(move || path.with(|path| routes::stands_alone(path)) || !Session::get().known());
+    let standalone = memo(move || path.with(|path| routes::is_standalone(path)) || !Session::get().has_user());
     let session = Session::get();
     let main = NodeRef::<html::Main>::new();
     // A screen reader goes on from the new page, not from the link that led here.
-    Effect::new(move |before: Option<String>| {
-        let now = path.get();
-        if before.is_some_and(|before| before != now)
+    Effect::new(move |previous: Option<String>| {
+        let current = path.get();
+        if previous.is_some_and(|previous| previous != current)
             && let Some(main) = main.get_untracked()
         {
             let _ = main.focus();
         }
-        now
+        current
     });
     let navigator = Navigator::provide();
     let (palette, shortcuts) = (Palette::provide(), Shortcuts::provide());
-    watch_prints();
+    expand_details_on_print();
     let reauth = Reauth::provide();
     view! {
         <a class="skip-link" href="#main" rel="external">"Skip to content"</a>
-        <div class="frame" class:frame-alone=move || alone.get() on:click=move |event| navigator.click(&event)>
-            {move || (!alone.get()).then(|| rail(path, palette, shortcuts))}
+        <div class="frame" class:frame-alone=move || standalone.get() on:click=move |event| navigator.on_click(&event)>
+            {move || (!standalone.get()).then(|| sidebar(path, palette, shortcuts))}
             <main id="main" class="main" tabindex="-1" node_ref=main>
-                {move || session.ended().then(ended_note)}
+                {move || session.has_ended().then(session_ended_note)}
                 {children()}
             </main>
         </div>
@@ -59,19 +59,19 @@ pub(crate) fn Frame(children: Children) -> AnyView {
     .boxed()
 }
 
-fn rail(path: Memo<String>, palette: Palette, shortcuts: Shortcuts) -> AnyView {
+fn sidebar(path: Memo<String>, palette: Palette, shortcuts: Shortcuts) -> AnyView {
     let live = Live::get();
     let session = Session::get();
     let entry = move |href: &'static str, icon: Icon, label: &'static str, count: Option<Signal<usize>>| {
-        let here = move || path.with(|path| routes::is_below(href, path)).then_some("page");
+        let aria_current = move || path.with(|path| routes::is_in_section(href, path)).then_some("page");
         let count =
             move || count.map(|c| c.get()).filter(|n| *n > 0).map(|n| view! { <span class="rail-count">{n}</span> });
         view! {
-            <li><a href=href class="rail-link" aria-current=here>{icon.view()}<span>{label}</span>{move || count()}</a></li>
+            <li><a href=href class="rail-link" aria-current=aria_current>{icon.view()}<span>{label}</span>{move || count()}</a></li>
         }
         .boxed()
     };
-    let unfinished = memo(move || live.unfinished() + live.requests()).into();
+    let unfinished = memo(move || live.unfinished_operations() + live.pending_approvals()).into();
     view! {
         <header class="rail">
             <a class="rail-name" href=routes::FLEET>"Quorate"</a>
@@ -81,7 +81,7 @@ fn rail(path: Memo<String>, palette: Palette, shortcuts: Shortcuts) -> AnyView {
                     {entry(routes::HOSTS, Icon::Hosts, "Hosts", None)}
                     {entry(routes::OPERATIONS, Icon::Operations, "Operations", Some(unfinished))}
                     {entry(routes::BACKUPS, Icon::Backups, "Backups", None)}
-                    {session.may(Action::ViewAudit).then(|| entry(routes::AUDIT, Icon::Audit, "Audit log", None))}
+                    {session.can(Action::ViewAudit).then(|| entry(routes::AUDIT, Icon::Audit, "Audit log", None))}
                     {entry(routes::SETTINGS, Icon::Settings, "Settings", None)}
                 </ul>
             </nav>
@@ -90,7 +90,7 @@ fn rail(path: Memo<String>, palette: Palette, shortcuts: Shortcuts) -> AnyView {
                     {Icon::Search.view()}<span>"Go to"</span><kbd>"Ctrl K"</kbd>
                 </button>
                 {user_menu(session, shortcuts)}
-                <p class="rail-state"><span>"v"{env!("CARGO_PKG_VERSION")}" · "</span>{link_state(live)}</p>
+                <p class="rail-state"><span>"v"{env!("CARGO_PKG_VERSION")}" · "</span>{connection_indicator(live)}</p>
             </div>
         </header>
     }
@@ -101,16 +101,16 @@ fn user_menu(session: Session, shortcuts: Shortcuts) -> AnyView {
     let log_out = Callback::new(|()| {
         spawn_local(async move {
             let _ = rpc::access::log_out().await;
-            crate::pages::leave_to(routes::LOGIN);
+            crate::pages::navigate_with_reload(routes::LOGIN);
         });
     });
     let role = move || session.role().map(|role| role.to_string());
-    let go = |path: &str| Does::Go(Signal::stored(path.to_owned()));
+    let link = |path: &str| MenuAction::Link(Signal::stored(path.to_owned()));
     let entries = vec![
-        ("Account settings", go(routes::SETTINGS)),
-        ("API tokens", go(routes::TOKENS)),
-        ("Keyboard shortcuts", Does::Press(Callback::new(move |()| shortcuts.show()))),
-        ("Log out", Does::Press(log_out)),
+        ("Account settings", link(routes::SETTINGS)),
+        ("API tokens", link(routes::TOKENS)),
+        ("Keyboard shortcuts", MenuAction::Run(Callback::new(move |()| shortcuts.show()))),
+        ("Log out", MenuAction::Run(log_out)),
     ];
     let content = view! { <span>{move || session.name()}</span>" "<span class="muted">{move || role()}</span> };
     let button = ("button button-bare rail-user-name", content.into_any());
@@ -125,7 +125,7 @@ fn user_menu(session: Session, shortcuts: Shortcuts) -> AnyView {
     .boxed()
 }
 
-fn ended_note() -> AnyView {
+fn session_ended_note() -> AnyView {
     view! {
         <div class="note tone-risk" role="alert">
             {Icon::Risk.view()}
@@ -135,16 +135,16 @@ fn ended_note() -> AnyView {
     .boxed()
 }
 
-fn link_state(live: Live) -> AnyView {
-    let words = move || match live.link() {
-        Link::Off => ("link-off", "not live, reload to refresh"),
-        Link::Connecting => ("link-off", "connecting"),
-        Link::Live => ("link-live", "live"),
-        Link::Lost => ("link-lost", "connection lost, reconnecting"),
-        Link::Paused => ("link-off", "paused"),
-        Link::Ended => ("link-lost", "session ended"),
-        Link::Outdated => ("link-lost", "new version: reload the page"),
+fn connection_indicator(live: Live) -> AnyView {
+    let status = move || match live.state() {
+        StreamState::Off => ("link-off", "not live, reload to refresh"),
+        StreamState::Connecting => ("link-off", "connecting"),
+        StreamState::Live => ("link-live", "live"),
+        StreamState::Lost => ("link-lost", "connection lost, reconnecting"),
+        StreamState::Paused => ("link-off", "paused"),
+        StreamState::Ended => ("link-lost", "session ended"),
+        StreamState::Outdated => ("link-lost", "new version: reload the page"),
     };
-    let words = memo(words);
-    view! { <span role="status" class=move || words.get().0>{move || words.get().1}</span> }.boxed()
+    let status = memo(status);
+    view! { <span role="status" class=move || status.get().0>{move || status.get().1}</span> }.boxed()
 }

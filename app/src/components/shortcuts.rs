@@ -8,7 +8,7 @@ use wasm_bindgen::JsCast;
 use web_sys::{Element, HtmlElement};
 
 /// Keys, and what they do.
-const KEYS: [(&[&str], &str); 9] = [
+const SHORTCUTS: [(&[&str], &str); 9] = [
     (&["Ctrl K", "⌘ K"], "Go to a cluster, host or page, or start an action"),
     (&["/"], "Filter or search the current list"),
     (&["?"], "Show keyboard shortcuts"),
@@ -32,7 +32,7 @@ impl Shortcuts {
     pub(crate) fn provide() -> Self {
         let shortcuts = Self { open: RwSignal::new(false), session: Session::get() };
         Effect::new(move |_| {
-            let handle = window_event_listener(ev::keydown, move |event| shortcuts.key(&event));
+            let handle = window_event_listener(ev::keydown, move |event| shortcuts.on_keydown(&event));
             on_cleanup(move || handle.remove());
         });
         shortcuts
@@ -43,9 +43,9 @@ impl Shortcuts {
         self.open.set(true);
     }
 
-    fn key(self, event: &ev::KeyboardEvent) {
-        let held = event.ctrl_key() || event.meta_key() || event.alt_key();
-        if held || event.default_prevented() || !self.session.present() || is_busy(event) {
+    fn on_keydown(self, event: &ev::KeyboardEvent) {
+        let has_modifier = event.ctrl_key() || event.meta_key() || event.alt_key();
+        if has_modifier || event.default_prevented() || !self.session.is_active() || is_input_captured(event) {
             return;
         }
         match event.key().as_str() {
@@ -58,28 +58,28 @@ impl Shortcuts {
 }
 
 /// Whether the key is for a field that is typed in, or a dialog is open, which has keys of its own.
-fn is_busy(event: &ev::KeyboardEvent) -> bool {
+fn is_input_captured(event: &ev::KeyboardEvent) -> bool {
     let target = event.target().and_then(|target| target.dyn_into::<Element>().ok());
-    let typed_in = "input, textarea, select, [contenteditable]";
-    let typing = target.is_some_and(|element| element.closest(typed_in).ok().flatten().is_some());
+    let editable = "input, textarea, select, [contenteditable]";
+    let typing = target.is_some_and(|element| element.closest(editable).ok().flatten().is_some());
     typing || document().query_selector("dialog[open]").ok().flatten().is_some()
 }
 
 /// Puts the focus into the page's first field for searching; whether there is one.
 fn focus_search() -> bool {
-    let found = document().query_selector("main input[type=search]").ok().flatten();
-    found.and_then(|field| field.dyn_into::<HtmlElement>().ok()).is_some_and(|field| field.focus().is_ok())
+    let element = document().query_selector("main input[type=search]").ok().flatten();
+    element.and_then(|field| field.dyn_into::<HtmlElement>().ok()).is_some_and(|field| field.focus().is_ok())
 }
 
 /// The sheet.
 #[component]
 pub(crate) fn ShortcutsDialog(shortcuts: Shortcuts) -> AnyView {
     let lines = || {
-        let line = |(keys, does): &(&'static [&'static str], &'static str)| {
+        let line = |(keys, description): &(&'static [&'static str], &'static str)| {
             let keys = keys.iter().map(|key| view! { <kbd>{*key}</kbd>" " }.into_any()).collect_view();
-            view! { <div><dt>{keys}</dt><dd>{*does}</dd></div> }.boxed()
+            view! { <div><dt>{keys}</dt><dd>{*description}</dd></div> }.boxed()
         };
-        KEYS.iter().map(line).collect_view()
+        SHORTCUTS.iter().map(line).collect_view()
     };
     view! {
         <Dialog open=shortcuts.open title="Keyboard shortcuts">

@@ -10,23 +10,26 @@ use leptos::prelude::*;
 use quorate_domain::{
     Action, Role, Timestamp, access,
     live::LiveMessage,
-    operation::{Choice, Counted, LogEntry, LogKind, OperationDetail, OutputLine, Progress, StepState, choices},
-    plan::Question,
+    operation::{
+        LogEntry, LogKind, OperationAction, OperationDetail, OutputLine, Progress, StepProgress, StepState,
+        available_actions,
+    },
+    plan::Confirmation,
 };
 
 /// The most lines of output of one step that are kept on the page.
-const LINES_KEPT: usize = 500;
+const MAX_OUTPUT_LINES: usize = 500;
 /// Lines in which a step said how far it is; among them it may have said something else.
-const LATELY: usize = 5;
+const PROGRESS_LOOKBACK: usize = 5;
 
 /// An operation as this tab knows it.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Run {
+pub(crate) struct LiveOperation {
     pub(crate) detail: OperationDetail,
     role: Role,
 }
 
-impl Run {
+impl LiveOperation {
     /// Starts from the page's answer; `role` decides which choices are shown.
     pub(crate) fn new(detail: OperationDetail, role: Role) -> Self {
         Self { detail, role }
@@ -39,14 +42,14 @@ impl Run {
             return false;
         }
         self.detail.summary = summary.clone();
-        self.detail.soaked = summary.soaked;
+        self.detail.recheck_passed = summary.recheck_passed;
         self.detail.steps.clone_from(steps);
         if let Some(entry) = entry
             && self.detail.log.last().is_none_or(|last| last.seq < entry.seq)
         {
             self.detail.log.push(entry.clone());
         }
-        self.detail.choices = self.choices();
+        self.detail.choices = self.allowed_actions();
         true
     }
 
@@ -57,70 +60,72 @@ impl Run {
     }
 
     /// Whether entries between those that are known and this message's were missed: they came while the page opened.
-    pub(crate) fn misses(&self, message: &LiveMessage) -> bool {
+    pub(crate) fn has_gap_before(&self, message: &LiveMessage) -> bool {
         let LiveMessage::Operation { summary, entry: Some(entry), .. } = message else { return false };
         let next = self.detail.log.last().map_or(1, |last| last.seq + 1);
         summary.id == self.detail.summary.id && entry.seq > next
     }
 
     /// Whether this message says that it rests now. What is left to do, as a script, is in what is read from then on.
-    pub(crate) fn comes_to_rest(&self, message: &LiveMessage) -> bool {
+    pub(crate) fn becomes_inactive(&self, message: &LiveMessage) -> bool {
         let LiveMessage::Operation { summary, .. } = message else { return false };
-        summary.id == self.detail.summary.id && self.detail.summary.state.active() && !summary.state.active()
+        summary.id == self.detail.summary.id && self.detail.summary.state.is_active() && !summary.state.is_active()
     }
 
-    fn choices(&self) -> Vec<Choice> {
+    fn allowed_actions(&self) -> Vec<OperationAction> {
         let progress = Progress { state: self.detail.summary.state, steps: self.detail.steps.clone() };
         let skippable: Vec<bool> = self.detail.plan.steps.iter().map(|step| step.skippable).collect();
-        choices(&progress, &skippable, self.detail.plan.point_of_no_return)
+        available_actions(&progress, &skippable, self.detail.plan.point_of_no_return)
             .into_iter()
-            .filter(|choice| access::allows(self.role, needed(*choice)))
+            .filter(|choice| access::allows(self.role, required_permission(*choice)))
             .collect()
     }
 
     /// What a person is asked now, if the next step waits for one.
-    pub(crate) fn question(&self) -> Option<&Question> {
+    pub(crate) fn pending_confirmation(&self) -> Option<&Confirmation> {
         let progress = Progress { state: self.detail.summary.state, steps: self.detail.steps.clone() };
-        self.detail.plan.steps.get(progress.next_step()?)?.waits.as_ref()
+        self.detail.plan.steps.get(progress.next_step()?)?.confirmation.as_ref()
     }
 
     /// The newest line of output that is known, for the stream to go on from.
-    pub(crate) fn last_line(&self) -> i64 {
+    pub(crate) fn last_output_seq(&self) -> i64 {
         self.detail.output.last().map_or(0, |line| line.seq)
     }
 }
 
 /// Which action a choice is.
-pub(crate) fn needed(choice: Choice) -> Action {
+pub(crate) fn required_permission(choice: OperationAction) -> Action {
     match choice {
-        Choice::Retry | Choice::Cancel => Action::SteerOperations,
-        Choice::Proceed | Choice::Skip | Choice::Undo | Choice::HandOver => Action::OverrideOperations,
+        OperationAction::Retry | OperationAction::Cancel => Action::ControlOperations,
+        OperationAction::Proceed | OperationAction::Skip | OperationAction::Undo | OperationAction::FinishManually => {
+            Action::OverrideOperations
+        }
     }
 }
 
 /// Adds `new` lines to `lines`, without those already there; drops the oldest beyond what is kept.
-pub(crate) fn add_lines(lines: &mut Vec<OutputLine>, new: impl IntoIterator<Item = OutputLine>) {
-    for line in new {
+pub(crate) fn add_lines(lines: &mut Vec<OutputLine>, new_lines: impl IntoIterator<Item = OutputLine>) {
+    for line in new_lines {
         if lines.last().is_none_or(|last| last.seq < line.seq) {
             lines.push(line);
         }
     }
-    if lines.len() > LINES_KEPT {
-        lines.drain(..lines.len() - LINES_KEPT);
+    if lines.len() > MAX_OUTPUT_LINES {
+        lines.drain(..lines.len() - MAX_OUTPUT_LINES);
     }
 }
 
 /// How far a step is, from what it said last.
-pub(crate) fn counted(lines: &[OutputLine]) -> Option<Counted> {
-    lines.iter().rev().take(LATELY).find_map(|line| line.progress.clone())
+pub(crate) fn latest_progress(lines: &[OutputLine]) -> Option<StepProgress> {
+    lines.iter().rev().take(PROGRESS_LOOKBACK).find_map(|line| line.progress.clone())
 }
 
 /// When `step` last began and, unless it goes on, ended. This tab may have missed entries while it opened; steps run one after
 /// another, so one has ended once another begins.
-pub(crate) fn times(log: &[LogEntry], step: u32) -> Option<(Timestamp, Option<Timestamp>)> {
+pub(crate) fn step_times(log: &[LogEntry], step: u32) -> Option<(Timestamp, Option<Timestamp>)> {
     let mut times = None;
     // Which way it went when it last began.
-    let mut way = LogKind::Started;
+    let mut direction = LogKind::Started;
     for entry in log {
         match (entry.kind, times) {
             (LogKind::Started | LogKind::UndoStarted, Some((from, None))) if entry.step != step => {
@@ -128,8 +133,8 @@ pub(crate) fn times(log: &[LogEntry], step: u32) -> Option<(Timestamp, Option<Ti
             }
             _ if entry.step != step => {}
             // A crash shows as a second start of the same step: it goes on since the first.
-            (LogKind::Started | LogKind::UndoStarted, Some((_, None))) if entry.kind == way => {}
-            (LogKind::Started | LogKind::UndoStarted, _) => (times, way) = (Some((entry.at, None)), entry.kind),
+            (LogKind::Started | LogKind::UndoStarted, Some((_, None))) if entry.kind == direction => {}
+            (LogKind::Started | LogKind::UndoStarted, _) => (times, direction) = (Some((entry.at, None)), entry.kind),
             (
                 LogKind::Succeeded
                 | LogKind::Failed
@@ -148,7 +153,7 @@ pub(crate) fn times(log: &[LogEntry], step: u32) -> Option<(Timestamp, Option<Ti
 }
 
 /// How a step's state is shown.
-pub(crate) fn step_words(state: StepState) -> (Tone, &'static str) {
+pub(crate) fn step_label(state: StepState) -> (Tone, &'static str) {
     match state {
         StepState::Waiting => (Tone::Quiet, "pending"),
         StepState::Running => (Tone::Busy, "running"),
@@ -164,20 +169,20 @@ pub(crate) fn step_words(state: StepState) -> (Tone, &'static str) {
 
 /// The signals that a step list of a running operation reads.
 #[derive(Clone)]
-pub(crate) struct RunSignals {
-    pub(crate) run: RwSignal<Run>,
+pub(crate) struct OperationSignals {
+    pub(crate) run: RwSignal<LiveOperation>,
     /// Output of each step.
     pub(crate) output: Vec<RwSignal<Vec<OutputLine>>>,
 }
 
-impl RunSignals {
+impl OperationSignals {
     /// Splits the first answer's output by step.
-    pub(crate) fn new(run: Run) -> Self {
+    pub(crate) fn new(run: LiveOperation) -> Self {
         let output = (0..run.detail.plan.steps.len())
             .map(|step| {
                 let mut lines = Vec::new();
-                let of_step = run.detail.output.iter().filter(|line| line.step as usize == step);
-                add_lines(&mut lines, of_step.cloned());
+                let step_lines = run.detail.output.iter().filter(|line| line.step as usize == step);
+                add_lines(&mut lines, step_lines.cloned());
                 RwSignal::new(lines)
             })
             .collect();
@@ -189,9 +194,10 @@ impl RunSignals {
         if let LiveMessage::Output { operation, lines } = message {
             if self.run.with_untracked(|run| run.detail.summary.id == *operation) {
                 for (step, signal) in self.output.iter().enumerate() {
-                    let new: Vec<OutputLine> = lines.iter().filter(|l| l.step as usize == step).cloned().collect();
-                    if !new.is_empty() {
-                        signal.update(|lines| add_lines(lines, new));
+                    let new_lines: Vec<OutputLine> =
+                        lines.iter().filter(|l| l.step as usize == step).cloned().collect();
+                    if !new_lines.is_empty() {
+                        signal.update(|lines| add_lines(lines, new_lines));
                     }
                 }
             }
@@ -211,87 +217,101 @@ mod tests {
         OperationSummary { state, updated_at: Timestamp(at), steps_total: 2, ..quorate_domain::fixtures::operation() }
     }
 
-    fn run(role: Role) -> Run {
+    fn live_operation(role: Role) -> LiveOperation {
         let detail = OperationDetail {
             summary: summary(O::Running, 10),
             plan: quorate_domain::plan::PlanView { point_of_no_return: None, ..crate::sample::plan() },
             steps: vec![S::Running, S::Waiting],
             log: vec![entry(1, 0, K::Started)],
             output: Vec::new(),
-            choices: vec![Choice::Cancel],
+            choices: vec![OperationAction::Cancel],
             class: OperationClass::Dangerous,
-            soaked: None,
+            recheck_passed: None,
             approval: None,
         };
-        Run::new(detail, role)
+        LiveOperation::new(detail, role)
     }
 
     fn entry(seq: u32, step: u32, kind: K) -> LogEntry {
         LogEntry { seq, at: Timestamp(i64::from(seq) * 1000), step, kind, detail: String::new() }
     }
 
-    fn moved(state: O, at: i64, steps: [S; 2], entry: Option<LogEntry>) -> LiveMessage {
+    fn update_message(state: O, at: i64, steps: [S; 2], entry: Option<LogEntry>) -> LiveMessage {
         LiveMessage::Operation { summary: summary(state, at), steps: steps.into(), entry }
     }
 
     #[test]
-    fn an_older_message_changes_nothing() {
-        let mut run = run(Role::Admin);
-        assert!(run.apply(&moved(O::Running, 20, [S::Done, S::Running], Some(entry(2, 0, K::Succeeded)))));
+    fn ignores_an_older_message() {
+        let mut run = live_operation(Role::Admin);
+        assert!(run.apply(&update_message(O::Running, 20, [S::Done, S::Running], Some(entry(2, 0, K::Succeeded)))));
         let before = run.clone();
-        assert!(!run.apply(&moved(O::Running, 15, [S::Running, S::Waiting], None)));
+        assert!(!run.apply(&update_message(O::Running, 15, [S::Running, S::Waiting], None)));
         assert_eq!(run, before);
     }
 
     #[test]
-    fn a_failure_offers_what_the_role_may_press() {
-        let failed = moved(O::Stuck, 30, [S::Done, S::Failed], Some(entry(4, 1, K::Failed)));
+    fn offers_actions_for_a_failed_step_by_role() {
+        let failed = update_message(O::Stuck, 30, [S::Done, S::Failed], Some(entry(4, 1, K::Failed)));
         let offered = |role| {
-            let mut run = run(role);
+            let mut run = live_operation(role);
             run.apply(&failed);
             run.detail.choices
         };
-        assert_eq!(offered(Role::Admin), [Choice::Retry, Choice::Skip, Choice::Undo, Choice::HandOver]);
-        assert_eq!(offered(Role::Operator), [Choice::Retry]);
+        assert_eq!(
+            offered(Role::Admin),
+            [OperationAction::Retry, OperationAction::Skip, OperationAction::Undo, OperationAction::FinishManually]
+        );
+        assert_eq!(offered(Role::Operator), [OperationAction::Retry]);
         assert!(offered(Role::Viewer).is_empty());
     }
 
     #[test]
-    fn an_entry_that_came_twice_is_logged_once() {
-        let mut run = run(Role::Viewer);
+    fn logs_a_duplicate_entry_once() {
+        let mut run = live_operation(Role::Viewer);
         for _ in 0..2 {
-            run.apply(&moved(O::Running, 20, [S::Done, S::Running], Some(entry(2, 0, K::Succeeded))));
+            run.apply(&update_message(O::Running, 20, [S::Done, S::Running], Some(entry(2, 0, K::Succeeded))));
         }
         assert_eq!(run.detail.log.len(), 2);
     }
 
     #[test]
-    fn an_entry_that_was_missed_is_noticed() {
-        let run = run(Role::Viewer);
-        let at = |seq| moved(O::Running, 20, [S::Done, S::Running], Some(entry(seq, 1, K::Started)));
-        assert!(!run.misses(&at(1)) && !run.misses(&at(2)) && run.misses(&at(3)));
-        assert!(!run.misses(&moved(O::Running, 20, [S::Done, S::Running], None)), "the picture as it is");
+    fn detects_a_missed_log_entry() {
+        let run = live_operation(Role::Viewer);
+        let message_with_seq =
+            |seq| update_message(O::Running, 20, [S::Done, S::Running], Some(entry(seq, 1, K::Started)));
+        assert!(
+            !run.has_gap_before(&message_with_seq(1))
+                && !run.has_gap_before(&message_with_seq(2))
+                && run.has_gap_before(&message_with_seq(3))
+        );
+        assert!(
+            !run.has_gap_before(&update_message(O::Running, 20, [S::Done, S::Running], None)),
+            "the picture as it is"
+        );
     }
 
     #[test]
-    fn an_operation_that_comes_to_rest_is_noticed_once() {
-        let mut run = run(Role::Admin);
-        let failed = moved(O::Stuck, 20, [S::Done, S::Failed], Some(entry(2, 1, K::Failed)));
-        assert!(run.comes_to_rest(&failed) && !run.comes_to_rest(&moved(O::Running, 20, [S::Done, S::Running], None)));
+    fn detects_a_paused_operation_once() {
+        let mut run = live_operation(Role::Admin);
+        let failed = update_message(O::Stuck, 20, [S::Done, S::Failed], Some(entry(2, 1, K::Failed)));
+        assert!(
+            run.becomes_inactive(&failed)
+                && !run.becomes_inactive(&update_message(O::Running, 20, [S::Done, S::Running], None))
+        );
         run.apply(&failed);
-        assert!(!run.comes_to_rest(&failed));
+        assert!(!run.becomes_inactive(&failed));
     }
 
     #[test]
-    fn an_answer_from_before_what_the_page_heard_since_is_told_apart() {
-        let (earlier, mut later) = (run(Role::Viewer), run(Role::Viewer));
+    fn detects_a_stale_response() {
+        let (earlier, mut later) = (live_operation(Role::Viewer), live_operation(Role::Viewer));
         assert!(!later.is_ahead_of(&earlier));
         later.detail.log.push(entry(9, 1, K::Succeeded));
         assert!(later.is_ahead_of(&earlier) && !earlier.is_ahead_of(&later));
     }
 
     #[test]
-    fn replayed_output_is_not_doubled_and_old_output_makes_room() {
+    fn deduplicates_and_caps_output() {
         let line = |seq| OutputLine {
             progress: None,
             seq,
@@ -305,11 +325,11 @@ mod tests {
         add_lines(&mut lines, (2..=4).map(line));
         assert_eq!(lines.iter().map(|l| l.seq).collect::<Vec<_>>(), [1, 2, 3, 4]);
         add_lines(&mut lines, (5..=2000).map(line));
-        assert_eq!((lines.len(), lines[0].seq), (LINES_KEPT, 2001 - LINES_KEPT as i64));
+        assert_eq!((lines.len(), lines[0].seq), (MAX_OUTPUT_LINES, 2001 - MAX_OUTPUT_LINES as i64));
     }
 
     #[test]
-    fn how_far_a_step_is_is_what_it_said_last() {
+    fn progress_comes_from_the_latest_report() {
         let line = |seq, progress| OutputLine {
             progress,
             seq,
@@ -318,40 +338,40 @@ mod tests {
             host: String::new(),
             text: "a: 1 of 2".into(),
         };
-        let put = |done: u64| {
-            Some(Counted {
-                doing: "put".into(),
-                done: quorate_domain::wide::Wide(done),
-                of: quorate_domain::wide::Wide(900),
+        let put_progress = |done: u64| {
+            Some(StepProgress {
+                label: "put".into(),
+                done: quorate_domain::json_u64::JsonU64(done),
+                total: quorate_domain::json_u64::JsonU64(900),
             })
         };
-        let mut lines = vec![line(1, put(100)), line(2, put(200)), line(3, None)];
-        assert_eq!(counted(&lines), put(200));
+        let mut lines = vec![line(1, put_progress(100)), line(2, put_progress(200)), line(3, None)];
+        assert_eq!(latest_progress(&lines), put_progress(200));
         lines.extend((4..9).map(|seq| line(seq, None)));
-        assert_eq!(counted(&lines), None, "that was long ago");
+        assert_eq!(latest_progress(&lines), None, "that was long ago");
     }
 
     #[test]
-    fn a_step_that_was_resumed_counts_from_its_first_start() {
+    fn resumed_step_is_timed_from_its_first_start() {
         let log =
             [entry(1, 0, K::Started), entry(5, 0, K::Started), entry(7, 0, K::Succeeded), entry(8, 1, K::Started)];
-        assert_eq!(times(&log, 0), Some((Timestamp(1000), Some(Timestamp(7000)))));
-        assert_eq!(times(&log, 1), Some((Timestamp(8000), None)));
-        assert_eq!(times(&log, 2), None);
+        assert_eq!(step_times(&log, 0), Some((Timestamp(1000), Some(Timestamp(7000)))));
+        assert_eq!(step_times(&log, 1), Some((Timestamp(8000), None)));
+        assert_eq!(step_times(&log, 2), None);
     }
 
     #[test]
-    fn a_step_whose_end_this_tab_missed_took_until_the_next_began_and_its_undo_counts_by_itself() {
+    fn times_a_step_with_a_missed_end_and_its_rollback_separately() {
         let forward = [entry(1, 0, K::Started), entry(4, 1, K::Started), entry(5, 1, K::Failed)];
-        assert_eq!(times(&forward, 0), Some((Timestamp(1000), Some(Timestamp(4000)))));
-        let back = [entry(8, 0, K::UndoStarted), entry(9, 0, K::UndoFinished)];
-        let log = [&forward[..], &back].concat();
-        assert_eq!(times(&log, 0), Some((Timestamp(8000), Some(Timestamp(9000)))));
+        assert_eq!(step_times(&forward, 0), Some((Timestamp(1000), Some(Timestamp(4000)))));
+        let rollback = [entry(8, 0, K::UndoStarted), entry(9, 0, K::UndoFinished)];
+        let log = [&forward[..], &rollback].concat();
+        assert_eq!(step_times(&log, 0), Some((Timestamp(8000), Some(Timestamp(9000)))));
         // Alone in its operation: nothing but the undo itself tells that the step had ended.
-        let log = [&forward[..1], &back].concat();
-        assert_eq!(times(&log, 0), Some((Timestamp(8000), Some(Timestamp(9000)))));
+        let log = [&forward[..1], &rollback].concat();
+        assert_eq!(step_times(&log, 0), Some((Timestamp(8000), Some(Timestamp(9000)))));
         // A console that died while it undid.
-        let log = [&forward[..], &[entry(6, 0, K::UndoStarted)], &back].concat();
-        assert_eq!(times(&log, 0), Some((Timestamp(6000), Some(Timestamp(9000)))));
+        let log = [&forward[..], &[entry(6, 0, K::UndoStarted)], &rollback].concat();
+        assert_eq!(step_times(&log, 0), Some((Timestamp(6000), Some(Timestamp(9000)))));
     }
 }

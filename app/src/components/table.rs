@@ -37,7 +37,7 @@ impl Column {
     }
 
     /// What has no order.
-    pub(crate) const fn plain(title: &'static str) -> Self {
+    pub(crate) const fn unsorted(title: &'static str) -> Self {
         Self { title, class: "", sortable: false }
     }
 
@@ -55,9 +55,9 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    fn matches(&self, words: &[String]) -> bool {
+    fn matches(&self, terms: &[String]) -> bool {
         let text = self.cells.iter().map(Cell::search_text).collect::<Vec<_>>().join(" ").to_lowercase();
-        words.iter().all(|word| text.contains(word))
+        terms.iter().all(|word| text.contains(word))
     }
 }
 
@@ -65,44 +65,44 @@ impl Row {
 pub(crate) type Sort = Option<(usize, bool)>;
 
 /// The keys of the rows to show, in order. Rows that compare equal keep the order they were given in.
-fn arrange(rows: &[Row], sort: Sort, filter: &str) -> Vec<String> {
-    let words: Vec<String> = filter.to_lowercase().split_whitespace().map(str::to_owned).collect();
-    let mut shown: Vec<&Row> = rows.iter().filter(|row| words.is_empty() || row.matches(&words)).collect();
-    if let Some((column, down)) = sort {
-        crate::order::sort_by(&mut shown, |a, b| {
+fn visible_keys(rows: &[Row], sort: Sort, filter: &str) -> Vec<String> {
+    let terms: Vec<String> = filter.to_lowercase().split_whitespace().map(str::to_owned).collect();
+    let mut visible: Vec<&Row> = rows.iter().filter(|row| terms.is_empty() || row.matches(&terms)).collect();
+    if let Some((column, descending)) = sort {
+        crate::sorting::sort_by(&mut visible, |a, b| {
             let order = match (a.cells.get(column), b.cells.get(column)) {
                 (Some(a), Some(b)) => a.compare(b),
                 _ => Ordering::Equal,
             };
-            if down { order.reverse() } else { order }
+            if descending { order.reverse() } else { order }
         });
     }
-    shown.into_iter().map(|row| row.key.clone()).collect()
+    visible.into_iter().map(|row| row.key.clone()).collect()
 }
 
 /// Before a group's title among the keys of rows; no row's key has it.
-const GROUP: char = '\n';
+const GROUP_PREFIX: char = '\n';
 
 /// Titles of groups, in order, each with the keys of the rows below it.
 pub(crate) type Groups = Vec<(String, Vec<String>)>;
 
 /// `keys` with the title of its group before the first of each; without groups as they are.
-fn grouped(keys: Vec<String>, groups: Option<Groups>) -> Vec<String> {
+fn with_group_titles(keys: Vec<String>, groups: Option<Groups>) -> Vec<String> {
     let Some(groups) = groups else { return keys };
-    let mut all = Vec::with_capacity(keys.len() + groups.len());
+    let mut ordered = Vec::with_capacity(keys.len() + groups.len());
     for (title, rows) in groups {
-        let mut mine = keys.iter().filter(|key| rows.contains(key)).cloned().peekable();
-        all.extend(mine.peek().is_some().then(|| format!("{GROUP}{title}")));
-        all.extend(mine);
+        let mut group_keys = keys.iter().filter(|key| rows.contains(key)).cloned().peekable();
+        ordered.extend(group_keys.peek().is_some().then(|| format!("{GROUP_PREFIX}{title}")));
+        ordered.extend(group_keys);
     }
-    all
+    ordered
 }
 
 /// What a press on the header of `column` makes of `sort`: up, down, as given.
 fn next_sort(sort: Sort, column: usize) -> Sort {
     match sort {
-        Some((now, false)) if now == column => Some((column, true)),
-        Some((now, true)) if now == column => None,
+        Some((sorted_column, false)) if sorted_column == column => Some((column, true)),
+        Some((sorted_column, true)) if sorted_column == column => None,
         _ => Some((column, false)),
     }
 }
@@ -120,36 +120,39 @@ pub(crate) fn DataTable(
     #[prop(optional)] sort: Option<RwSignal<Sort>>,
 ) -> AnyView {
     let sort = sort.unwrap_or_default();
-    let wanted = RwSignal::new(String::new());
-    let keys = memo(move || grouped(rows.with(|rows| arrange(rows, sort.get(), &wanted.read())), groups.get()));
-    let heads = columns.iter().enumerate().map(|(i, column)| head(i, *column, sort)).collect_view();
-    let none = move || keys.with(Vec::is_empty) && !wanted.with(String::is_empty);
+    let filter_text = RwSignal::new(String::new());
+    let keys = memo(move || {
+        with_group_titles(rows.with(|rows| visible_keys(rows, sort.get(), &filter_text.read())), groups.get())
+    });
+    let headers = columns.iter().enumerate().map(|(i, column)| header_cell(i, *column, sort)).collect_view();
+    let no_matches = move || keys.with(Vec::is_empty) && !filter_text.with(String::is_empty);
     view! {
         <div class="table-box">
-            {filter.then(|| filter_field(format!("Filter {}", caption.to_lowercase()), "Filter", wanted))}
+            {filter.then(|| filter_field(format!("Filter {}", caption.to_lowercase()), "Filter", filter_text))}
             <div class="table-scroll" role="region" aria-label=format!("{caption}, table") tabindex="0">
                 <table class="table" role="table">
                     <caption class="sr-only">{caption}</caption>
-                    <thead role="rowgroup"><tr role="row">{heads}</tr></thead>
+                    <thead role="rowgroup"><tr role="row">{headers}</tr></thead>
                     <tbody role="rowgroup">
                         {keyed(move || keys.get(), String::clone, move |key| body_row(key, columns, rows, on_action))}
                     </tbody>
                 </table>
             </div>
-            <p class="table-none" role="status">{move || none().then_some("No rows match the filter.")}</p>
+            <p class="table-none" role="status">{move || no_matches().then_some("No rows match the filter.")}</p>
         </div>
     }
     .boxed()
 }
 
-fn head(index: usize, column: Column, sort: RwSignal<Sort>) -> AnyView {
-    let mine = move || sort.get().filter(|(now, _)| *now == index).map(|(_, down)| down);
-    let aria = move || match mine() {
+fn header_cell(index: usize, column: Column, sort: RwSignal<Sort>) -> AnyView {
+    let direction =
+        move || sort.get().filter(|(sorted_column, _)| *sorted_column == index).map(|(_, descending)| descending);
+    let aria = move || match direction() {
         Some(true) => "descending",
         Some(false) => "ascending",
         None => "none",
     };
-    let icon = move || match mine() {
+    let icon = move || match direction() {
         Some(true) => Some(Icon::Down.view()),
         Some(false) => Some(Icon::Up.view()),
         None => None,
@@ -176,17 +179,17 @@ fn body_row(
     rows: Signal<Vec<Row>>,
     on_action: Option<Callback<(String, &'static str)>>,
 ) -> AnyView {
-    if let Some(title) = key.strip_prefix(GROUP) {
-        let wide = columns.len().to_string();
+    if let Some(title) = key.strip_prefix(GROUP_PREFIX) {
+        let colspan = columns.len().to_string();
         return view! {
             <tr role="row" class="table-group">
-                <th role="rowheader" scope="rowgroup" colspan=wide.clone() aria-colspan=wide.clone()>{title.to_owned()}</th>
+                <th role="rowheader" scope="rowgroup" colspan=colspan.clone() aria-colspan=colspan.clone()>{title.to_owned()}</th>
             </tr>
         }
         .boxed();
     }
-    let wanted = key.to_owned();
-    let row = memo(move || rows.with(|rows| rows.iter().find(|row| row.key == wanted).cloned()));
+    let row_key = key.to_owned();
+    let row = memo(move || rows.with(|rows| rows.iter().find(|row| row.key == row_key).cloned()));
     let cells = columns
         .iter()
         .enumerate()
@@ -224,39 +227,39 @@ mod tests {
     }
 
     #[test]
-    fn numbers_sort_by_value_and_equal_ones_stay_in_order() {
-        assert_eq!(arrange(&rows(), Some((1, false)), ""), ["lab2", "pg", "lab10"]);
-        assert_eq!(arrange(&rows(), Some((1, true)), ""), ["lab10", "lab2", "pg"]);
-        assert_eq!(arrange(&rows(), None, ""), ["lab10", "lab2", "pg"]);
+    fn sorts_numbers_by_value_and_is_stable() {
+        assert_eq!(visible_keys(&rows(), Some((1, false)), ""), ["lab2", "pg", "lab10"]);
+        assert_eq!(visible_keys(&rows(), Some((1, true)), ""), ["lab10", "lab2", "pg"]);
+        assert_eq!(visible_keys(&rows(), None, ""), ["lab10", "lab2", "pg"]);
     }
 
     #[test]
-    fn names_sort_as_people_count_and_states_by_weight() {
-        assert_eq!(arrange(&rows(), Some((0, false)), ""), ["lab2", "lab10", "pg"]);
-        assert_eq!(arrange(&rows(), Some((2, true)), ""), ["lab2", "pg", "lab10"]);
+    fn sorts_names_naturally_and_badges_by_severity() {
+        assert_eq!(visible_keys(&rows(), Some((0, false)), ""), ["lab2", "lab10", "pg"]);
+        assert_eq!(visible_keys(&rows(), Some((2, true)), ""), ["lab2", "pg", "lab10"]);
     }
 
     #[test]
-    fn a_filter_wants_all_its_words_anywhere_in_the_row() {
-        assert_eq!(arrange(&rows(), None, "LAB bad"), ["lab2"]);
-        assert_eq!(arrange(&rows(), None, "900 b"), ["lab2", "pg"]);
-        assert!(arrange(&rows(), None, "nowhere").is_empty());
+    fn filter_requires_every_term_in_some_cell() {
+        assert_eq!(visible_keys(&rows(), None, "LAB bad"), ["lab2"]);
+        assert_eq!(visible_keys(&rows(), None, "900 b"), ["lab2", "pg"]);
+        assert!(visible_keys(&rows(), None, "nowhere").is_empty());
     }
 
     #[test]
-    fn rows_are_sorted_within_their_groups_and_empty_groups_are_left_out() {
+    fn sorts_within_groups_and_omits_empty_groups() {
         let group = |title: &str, rows: &[&str]| (title.to_owned(), rows.iter().map(|&row| row.to_owned()).collect());
         let groups = vec![group("a", &["pg"]), group("b", &["gone"]), group("c", &["lab10", "lab2"])];
-        let keys = arrange(&rows(), Some((0, false)), "");
-        assert_eq!(grouped(keys.clone(), Some(groups)), ["\na", "pg", "\nc", "lab2", "lab10"]);
-        assert_eq!(grouped(keys.clone(), None), keys);
+        let keys = visible_keys(&rows(), Some((0, false)), "");
+        assert_eq!(with_group_titles(keys.clone(), Some(groups)), ["\na", "pg", "\nc", "lab2", "lab10"]);
+        assert_eq!(with_group_titles(keys.clone(), None), keys);
     }
 
     #[test]
-    fn a_header_goes_up_down_and_back() {
-        let up = next_sort(None, 1);
-        let down = next_sort(up, 1);
-        assert_eq!((up, down, next_sort(down, 1)), (Some((1, false)), Some((1, true)), None));
-        assert_eq!(next_sort(down, 2), Some((2, false)));
+    fn header_cycles_through_sort_directions() {
+        let ascending = next_sort(None, 1);
+        let descending = next_sort(ascending, 1);
+        assert_eq!((ascending, descending, next_sort(descending, 1)), (Some((1, false)), Some((1, true)), None));
+        assert_eq!(next_sort(descending, 2), Some((2, false)));
     }
 }

@@ -7,8 +7,8 @@ use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{Problem, ProblemKind};
 use std::{future::Future, pin::Pin, sync::Arc};
 
-type Work = Pin<Box<dyn Future<Output = Result<(), AppError>>>>;
-type Make = Arc<dyn Fn() -> Work + Send + Sync>;
+type RequestFuture = Pin<Box<dyn Future<Output = Result<(), AppError>>>>;
+type RequestFactory = Arc<dyn Fn() -> RequestFuture + Send + Sync>;
 
 /// The state of one request.
 #[derive(Clone, Copy)]
@@ -31,14 +31,14 @@ impl Task {
     }
 
     /// Starts it; `make` is called again when the password had to be given first.
-    pub(crate) fn run<F>(self, make: impl Fn() -> F + Send + Sync + 'static)
+    pub(crate) fn run<F>(self, request: impl Fn() -> F + Send + Sync + 'static)
     where
         F: Future<Output = Result<(), AppError>> + 'static,
     {
-        self.go(Arc::new(move || Box::pin(make())));
+        self.spawn(Arc::new(move || Box::pin(request())));
     }
 
-    fn go(self, make: Make) {
+    fn spawn(self, request: RequestFactory) {
         // Busy already, or asked again (after a password) by a page that is gone.
         if self.busy.try_get_untracked() != Some(false) {
             return;
@@ -46,22 +46,22 @@ impl Task {
         self.busy.set(true);
         self.problem.set(None);
         spawn_local(async move {
-            let result = make().await;
+            let result = request().await;
             // The page may be gone by now.
             let _ = self.busy.try_set(false);
             if let Err(AppError(problem)) = result {
-                self.failed(problem, make);
+                self.handle_error(problem, request);
             }
         });
     }
 
-    fn failed(self, problem: Problem, make: Make) {
+    fn handle_error(self, problem: Problem, request: RequestFactory) {
         match (problem.kind, self.reauth) {
             (ProblemKind::Reauthenticate, Some(reauth)) => {
-                reauth.ask(Callback::new(move |()| self.go(Arc::clone(&make))));
+                reauth.prompt(Callback::new(move |()| self.spawn(Arc::clone(&request))));
             }
             (ProblemKind::Unauthenticated, _) => {
-                self.session.end();
+                self.session.recheck();
                 let _ = self.problem.try_set(Some(problem));
             }
             _ => {
@@ -71,12 +71,12 @@ impl Task {
     }
 
     /// The message for one field, and none while there is no problem with it.
-    pub(crate) fn field(self, name: &'static str) -> Signal<Option<String>> {
+    pub(crate) fn field_error(self, name: &'static str) -> Signal<Option<String>> {
         Signal::derive(move || self.problem.with(|p| p.as_ref().and_then(|p| p.message_for(name).map(str::to_owned))))
     }
 
     /// The problem as far as no field shows it.
-    pub(crate) fn general(self) -> Signal<Option<Problem>> {
+    pub(crate) fn general_error(self) -> Signal<Option<Problem>> {
         Signal::derive(move || self.problem.get().filter(|p| p.fields.is_empty()))
     }
 }

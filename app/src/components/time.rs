@@ -24,13 +24,13 @@ pub(crate) fn until(at: Timestamp) -> AnyView {
 /// `08:04:17.123`, by UTC; the day on hover.
 pub(crate) fn clock_time(at: Timestamp) -> AnyView {
     let text = at.to_utc_text();
-    let shown = format!("{}.{:03}", text.get(11..19).unwrap_or_default(), at.0.rem_euclid(1000));
-    view! { <time datetime=at.to_rfc3339() title=text>{shown}</time> }.boxed()
+    let time_of_day = format!("{}.{:03}", text.get(11..19).unwrap_or_default(), at.0.rem_euclid(1000));
+    view! { <time datetime=at.to_rfc3339() title=text>{time_of_day}</time> }.boxed()
 }
 
-fn time_tag(at: Timestamp, words: fn(Timestamp, Timestamp) -> String) -> AnyView {
+fn time_tag(at: Timestamp, format_text: fn(Timestamp, Timestamp) -> String) -> AnyView {
     let clock = Clock::get();
     // A memo: the text node is touched only when its words change, not every second.
-    let text = memo(move || words(at, clock.now()));
+    let text = memo(move || format_text(at, clock.now()));
     view! { <time datetime=at.to_rfc3339() title=at.to_utc_text()>{move || text.get()}</time> }.boxed()
 }

@@ -20,34 +20,34 @@ pub(crate) fn tone(kind: ClusterEventKind) -> Tone {
 }
 
 /// Puts `new` into `events` (newest first) unless it is there; keeps at most `cap`.
-pub(crate) fn merge(events: &mut Vec<ClusterEvent>, new: ClusterEvent, cap: usize) {
-    if events.iter().any(|known| known.seq == new.seq) {
+pub(crate) fn merge(events: &mut Vec<ClusterEvent>, event: ClusterEvent, limit: usize) {
+    if events.iter().any(|existing| existing.seq == event.seq) {
         return;
     }
-    let at = events.iter().position(|known| known.seq < new.seq).unwrap_or(events.len());
-    events.insert(at, new);
-    events.truncate(cap);
+    let index = events.iter().position(|existing| existing.seq < event.seq).unwrap_or(events.len());
+    events.insert(index, event);
+    events.truncate(limit);
 }
 
 /// The list.
 #[component]
 pub(crate) fn Timeline(#[prop(into)] events: Signal<Vec<ClusterEvent>>) -> AnyView {
-    let none = move || events.with(Vec::is_empty).then_some("No events since monitoring started.");
+    let empty_note = move || events.with(Vec::is_empty).then_some("No events since monitoring started.");
     view! {
         <ol class="timeline" tabindex="0" aria-label="Events, newest first">
             {keyed(move || events.get(), |event| event.seq.to_string(), entry)}
         </ol>
-        <p class="muted">{move || none()}</p>
+        <p class="muted">{move || empty_note()}</p>
     }
     .boxed()
 }
 
 fn entry(event: &ClusterEvent) -> AnyView {
-    line(tone(event.kind), event.text.clone().into_any(), event.at)
+    timeline_item(tone(event.kind), event.text.clone().into_any(), event.at)
 }
 
 /// One event.
-pub(crate) fn line(tone: Tone, text: AnyView, at: Timestamp) -> AnyView {
+pub(crate) fn timeline_item(tone: Tone, text: AnyView, at: Timestamp) -> AnyView {
     view! {
         <li class="timeline-event">
             <span class=tone.class()>{tone.icon().view()}</span>
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replayed_event_is_not_shown_twice_and_a_late_one_finds_its_place() {
+    fn merge_skips_duplicates_and_orders_late_events() {
         let mut events = vec![event(5), event(3)];
         for seq in [5, 4, 9] {
             merge(&mut events, event(seq), 3);

@@ -6,7 +6,7 @@ use leptos::prelude::*;
 use std::time::Duration;
 
 /// How long a note stays.
-const STAY: Duration = Duration::from_secs(5);
+const TOAST_DURATION: Duration = Duration::from_secs(5);
 
 /// The notes of this page.
 #[derive(Clone, Copy)]
@@ -26,12 +26,12 @@ impl Toasts {
     }
 
     /// Says `text`.
-    pub(crate) fn say(self, text: impl Into<String>) {
+    pub(crate) fn show(self, text: impl Into<String>) {
         self.1.update_value(|n| *n += 1);
         let id = self.1.get_value();
         let text = text.into();
-        self.0.update(|all| all.push((id, text)));
-        set_timeout(move || self.0.update(|all| all.retain(|(known, _)| *known != id)), STAY);
+        self.0.update(|toasts| toasts.push((id, text)));
+        set_timeout(move || self.0.update(|toasts| toasts.retain(|(toast_id, _)| *toast_id != id)), TOAST_DURATION);
     }
 }
 

@@ -2,7 +2,7 @@
 //! key that came in between is refused by the server.
 
 use super::{
-    button::{Button, Look},
+    button::{Button, ButtonVariant},
     icon::Icon,
     problem::ProblemBox,
     task::Task,
@@ -16,12 +16,12 @@ use quorate_domain::{
 };
 
 /// Whether a person has to decide about this host's keys.
-pub(crate) fn waits(host: &HostSummary) -> bool {
+pub(crate) fn needs_verification(host: &HostSummary) -> bool {
     !matches!(host.trust, Trust::Trusted { .. })
 }
 
 /// What a host is trusted by, in words.
-pub(crate) fn trusted_by(host: &HostSummary) -> &'static str {
+pub(crate) fn trust_label(host: &HostSummary) -> &'static str {
     match &host.trust {
         Trust::Trusted { ca: Some(_), .. } => "Host CA certificate",
         Trust::Trusted { .. } => "Pinned host key",
@@ -30,30 +30,32 @@ pub(crate) fn trusted_by(host: &HostSummary) -> &'static str {
 }
 
 /// The card; an empty view when the keys are trusted. `done` runs after a press that worked.
-pub(crate) fn trust_card(host: &HostSummary, done: Callback<()>) -> AnyView {
+pub(crate) fn trust_card(host: &HostSummary, on_done: Callback<()>) -> AnyView {
     match &host.trust {
         Trust::Trusted { .. } => ().into_any(),
-        Trust::Waiting { offered } | Trust::Changed { offered, .. } if offered.is_empty() => unreached(host, done),
-        Trust::Waiting { offered } => ask(host, offered, &[], done),
-        Trust::Changed { pinned, offered } => ask(host, offered, pinned, done),
+        Trust::Waiting { offered } | Trust::Changed { offered, .. } if offered.is_empty() => {
+            missing_keys_card(host, on_done)
+        }
+        Trust::Waiting { offered } => verification_card(host, offered, &[], on_done),
+        Trust::Changed { pinned, offered } => verification_card(host, offered, pinned, on_done),
     }
 }
 
-fn unreached(host: &HostSummary, done: Callback<()>) -> AnyView {
-    let (tried, reason) = match &host.contact {
+fn missing_keys_card(host: &HostSummary, on_done: Callback<()>) -> AnyView {
+    let (failed, reason) = match &host.contact {
         Contact::Failed { reason, .. } => (true, reason.clone()),
         _ => (false, "Fetching the host key…".to_owned()),
     };
     let task = Task::new();
-    let may = Session::get().may(Action::ManageHosts);
-    let again = fetch(task, host.id.clone(), done);
+    let can_manage = Session::get().can(Action::ManageHosts);
+    let retry = refetch_keys(task, host.id.clone(), on_done);
     view! {
-        <section class=if tried { "note tone-bad" } else { "note tone-busy" }>
-            {if tried { Icon::Bad } else { Icon::Busy }.view()}
+        <section class=if failed { "note tone-bad" } else { "note tone-busy" }>
+            {if failed { Icon::Bad } else { Icon::Busy }.view()}
             <div>
                 <p class="note-title">{host.name.clone()}" · "<code>{host.target()}</code></p>
                 <p>{reason}</p>
-                {(tried && may).then(|| view! { <Button label="Retry" busy=task.busy on_press=again/> })}
+                {(failed && can_manage).then(|| view! { <Button label="Retry" busy=task.busy on_press=retry/> })}
                 <ProblemBox problem=task.problem/>
             </div>
         </section>
@@ -62,28 +64,28 @@ fn unreached(host: &HostSummary, done: Callback<()>) -> AnyView {
 }
 
 /// Asks the host for its keys again.
-fn fetch(task: Task, id: HostId, done: Callback<()>) -> Callback<()> {
+fn refetch_keys(task: Task, id: HostId, on_done: Callback<()>) -> Callback<()> {
     Callback::new(move |()| {
         let id = id.clone();
         task.run(move || {
             let id = id.clone();
             async move {
                 rpc::hosts::fetch_host_keys(id).await?;
-                done.try_run(());
+                on_done.try_run(());
                 Ok(())
             }
         });
     })
 }
 
-fn ask(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey], done: Callback<()>) -> AnyView {
+fn verification_card(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey], on_done: Callback<()>) -> AnyView {
     let changed = !pinned.is_empty();
     // Something should speak for the host, and does not.
     let warning = match &host.contact {
         Contact::Failed { reason, .. } if !changed => Some(reason.clone()),
         _ => None,
     };
-    let loud = changed || warning.is_some();
+    let suspicious = changed || warning.is_some();
     let task = Task::new();
     let toasts = Toasts::get();
     let (id, name) = (host.id.clone(), host.name.clone());
@@ -94,16 +96,16 @@ fn ask(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey], done: Callba
             let (id, name, fingerprints) = (id.clone(), name.clone(), fingerprints.clone());
             async move {
                 rpc::hosts::trust_host(id, fingerprints).await?;
-                toasts.say(format!("{name} is trusted. Gathering facts."));
-                done.try_run(());
+                toasts.show(format!("{name} is trusted. Gathering facts."));
+                on_done.try_run(());
                 Ok(())
             }
         });
     });
-    let fetch = fetch(task, host.id.clone(), done);
+    let fetch = refetch_keys(task, host.id.clone(), on_done);
     let label = format!("{} {}", if changed { "Trust the new key of" } else { "Trust" }, host.name);
-    let (tone, icon) = if loud { ("note tone-bad", Icon::Bad) } else { ("note tone-risk", Icon::Risk) };
-    let look = if loud { Look::Danger } else { Look::Primary };
+    let (tone, icon) = if suspicious { ("note tone-bad", Icon::Bad) } else { ("note tone-risk", Icon::Risk) };
+    let variant = if suspicious { ButtonVariant::Danger } else { ButtonVariant::Primary };
     view! {
         <section class=tone>
             {icon.view()}
@@ -122,10 +124,10 @@ fn ask(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey], done: Callba
                 <ul class="fingerprints">{offered.iter().map(|k| fingerprint("offered", k)).collect_view()}</ul>
                 {changed.then(|| view! { <ul class="fingerprints">{pinned.iter().map(|k| fingerprint("trusted", k)).collect_view()}</ul> })}
                 <p class="muted">"On the host: "<code>"ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub"</code></p>
-                {Session::get().may(Action::ManageHosts).then(|| view! {
+                {Session::get().can(Action::ManageHosts).then(|| view! {
                     <div class="form-actions">
-                        <Button label=label look=look busy=task.busy on_press=trust/>
-                        <Button label="Fetch host keys again" look=Look::Bare busy=task.busy on_press=fetch/>
+                        <Button label=label variant=variant busy=task.busy on_press=trust/>
+                        <Button label="Fetch host keys again" variant=ButtonVariant::Bare busy=task.busy on_press=fetch/>
                     </div>
                 })}
                 <ProblemBox problem=task.problem/>
@@ -135,7 +137,7 @@ fn ask(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey], done: Callba
     .boxed()
 }
 
-fn fingerprint(word: &'static str, key: &HostKey) -> AnyView {
-    view! { <li><span class="muted">{word}" "{key.algorithm.clone()}</span>" "<code>{key.fingerprint.clone()}</code></li> }
+fn fingerprint(label: &'static str, key: &HostKey) -> AnyView {
+    view! { <li><span class="muted">{label}" "{key.algorithm.clone()}</span>" "<code>{key.fingerprint.clone()}</code></li> }
         .boxed()
 }

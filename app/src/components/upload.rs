@@ -7,7 +7,7 @@ use crate::{
     data::Boxed,
     error::AppError,
     format,
-    rpc::{answered, unreached},
+    rpc::{decode_response, network_error},
 };
 use js_sys::Promise;
 use leptos::{ev, html, prelude::*};
@@ -24,7 +24,7 @@ pub(crate) struct Upload {
     pub(crate) progress: RwSignal<Option<(u64, u64)>>,
     file: RwSignal<Option<SendWrapper<File>>>,
     /// Something is held over the place to drop it.
-    over: RwSignal<bool>,
+    drag_over: RwSignal<bool>,
     request: StoredValue<Option<SendWrapper<XmlHttpRequest>>>,
     cancelled: StoredValue<bool>,
 }
@@ -35,7 +35,7 @@ impl Upload {
         let upload = Self {
             progress: RwSignal::new(None),
             file: RwSignal::new(None),
-            over: RwSignal::new(false),
+            drag_over: RwSignal::new(false),
             request: StoredValue::new(None),
             cancelled: StoredValue::new(false),
         };
@@ -44,7 +44,7 @@ impl Upload {
     }
 
     /// Name and bytes of the chosen file; none, too, when the page is gone.
-    pub(crate) fn chosen(self) -> Option<(String, u64)> {
+    pub(crate) fn selected_file(self) -> Option<(String, u64)> {
         self.file.try_with_untracked(|file| file.as_ref().map(|file| (file.name(), bytes(file.size()))))?
     }
 
@@ -61,35 +61,35 @@ impl Upload {
     /// # Errors
     /// What the console says is wrong with the file; that it did not answer.
     pub(crate) async fn send<T: DeserializeOwned>(self, path: &str) -> Result<Option<T>, AppError> {
-        match self.sent(path).await? {
-            Some((ok, text)) => answered(ok, &text).map(Some),
+        match self.send_raw(path).await? {
+            Some((ok, text)) => decode_response(ok, &text).map(Some),
             None => Ok(None),
         }
     }
 
     /// Whether the console took it, and the text of its answer.
-    async fn sent(self, path: &str) -> Result<Option<(bool, String)>, AppError> {
+    async fn send_raw(self, path: &str) -> Result<Option<(bool, String)>, AppError> {
         let Some(Some(file)) = self.file.try_get_untracked() else { return Ok(None) };
         let _ = self.cancelled.try_set_value(false);
         let _ = self.progress.try_set(Some((0, bytes(file.size()))));
-        let answer = self.request(path, &file).await;
+        let response = self.post(path, &file).await;
         let _ = self.progress.try_set(None);
         let _ = self.request.try_set_value(None);
         if self.cancelled.try_get_value() != Some(false) {
             return Ok(None);
         }
-        let (status, text) = answer.map_err(|_| unreached())?;
-        if status == 0 { Err(unreached()) } else { Ok(Some(((200..300).contains(&status), text))) }
+        let (status, text) = response.map_err(|_| network_error())?;
+        if status == 0 { Err(network_error()) } else { Ok(Some(((200..300).contains(&status), text))) }
     }
 
     /// Status and text of the answer; status 0 when there was none.
-    async fn request(self, path: &str, file: &File) -> Result<(u16, String), JsValue> {
+    async fn post(self, path: &str, file: &File) -> Result<(u16, String), JsValue> {
         let request = XmlHttpRequest::new()?;
         request.open("POST", path)?;
-        let told = Closure::<dyn FnMut(ProgressEvent)>::new(move |event: ProgressEvent| {
+        let on_progress = Closure::<dyn FnMut(ProgressEvent)>::new(move |event: ProgressEvent| {
             let _ = self.progress.try_set(Some((bytes(event.loaded()), bytes(event.total()))));
         });
-        request.upload()?.set_onprogress(Some(told.as_ref().unchecked_ref()));
+        request.upload()?.set_onprogress(Some(on_progress.as_ref().unchecked_ref()));
         // Told after an answer, an error and an abort alike.
         let ended = Promise::new(&mut |resolve, _| request.set_onloadend(Some(&resolve)));
         let _ = self.request.try_set_value(Some(SendWrapper::new(request.clone())));
@@ -100,57 +100,57 @@ impl Upload {
 
     /// The place where a file is chosen or dropped, or how far it is once `taken` began to send it; `then` says what the console
     /// does with a file that is sent.
-    pub(crate) fn view(self, taken: Callback<()>, then: &'static str) -> AnyView {
-        let shown = move || match self.progress.get() {
-            Some(progress) => self.sending(progress, then),
-            None => self.drop_place(taken),
+    pub(crate) fn view(self, on_select: Callback<()>, next_step: &'static str) -> AnyView {
+        let content = move || match self.progress.get() {
+            Some(progress) => self.progress_view(progress, next_step),
+            None => self.drop_zone(on_select),
         };
-        view! { {move || shown()} }.into_any()
+        view! { {move || content()} }.into_any()
     }
 
-    fn drop_place(self, taken: Callback<()>) -> AnyView {
+    fn drop_zone(self, on_select: Callback<()>) -> AnyView {
         let input = NodeRef::<html::Input>::new();
-        let take = move |files: Option<FileList>| {
+        let select_file = move |files: Option<FileList>| {
             if let Some(file) = files.and_then(|files| files.get(0)) {
                 self.file.set(Some(SendWrapper::new(file)));
-                taken.try_run(());
+                on_select.try_run(());
             }
         };
-        let picked = move |_| {
+        let on_change = move |_| {
             if let Some(input) = input.get_untracked() {
-                take(input.files());
+                select_file(input.files());
             }
         };
-        let dropped = move |event: ev::DragEvent| {
+        let on_drop = move |event: ev::DragEvent| {
             event.prevent_default();
-            self.over.set(false);
-            take(event.data_transfer().and_then(|held| held.files()));
+            self.drag_over.set(false);
+            select_file(event.data_transfer().and_then(|transfer| transfer.files()));
         };
         view! {
             <label
                 class="drop-place"
-                class:drop-over=move || self.over.get()
+                class:drop-over=move || self.drag_over.get()
                 on:dragover=move |event| {
                     event.prevent_default();
-                    self.over.set(true);
+                    self.drag_over.set(true);
                 }
-                on:dragleave=move |_| self.over.set(false)
-                on:drop=dropped
+                on:dragleave=move |_| self.drag_over.set(false)
+                on:drop=on_drop
             >
                 <span>"Drop a file here, or choose one"</span>
-                <input node_ref=input type="file" name="file" on:change=picked/>
+                <input node_ref=input type="file" name="file" on:change=on_change/>
             </label>
         }
         .into_any()
     }
 
-    fn sending(self, (sent, of): (u64, u64), then: &'static str) -> AnyView {
+    fn progress_view(self, (sent, total): (u64, u64), next_step: &'static str) -> AnyView {
         let cancel = Callback::new(move |()| self.cancel());
-        let name = self.chosen().map(|(name, _)| name);
+        let name = self.selected_file().map(|(name, _)| name);
         view! {
             <div class="upload">
-                <p role="status"><bdi>{name}</bdi>" "{sent_words(sent, of, then)}</p>
-                <progress aria-label="Upload progress" value=sent.to_string() max=of.max(1).to_string()></progress>
+                <p role="status"><bdi>{name}</bdi>" "{progress_message(sent, total, next_step)}</p>
+                <progress aria-label="Upload progress" value=sent.to_string() max=total.max(1).to_string()></progress>
                 <Button label="Cancel" on_press=cancel/>
             </div>
         }
@@ -164,11 +164,11 @@ fn bytes(number: f64) -> u64 {
 }
 
 /// How much was sent; what follows takes as long as it takes to read the file.
-fn sent_words(sent: u64, of: u64, then: &str) -> String {
-    if of > 0 && sent >= of {
-        return format!("{} uploaded; {then}…", format::bytes(of));
+fn progress_message(sent: u64, total: u64, next_step: &str) -> String {
+    if total > 0 && sent >= total {
+        return format!("{} uploaded; {next_step}…", format::bytes(total));
     }
-    format!("{} of {} uploaded", format::bytes(sent), format::bytes(of))
+    format!("{} of {} uploaded", format::bytes(sent), format::bytes(total))
 }
 
 #[cfg(test)]
@@ -176,10 +176,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_upload_says_how_far_it_is_and_what_comes_then() {
-        let words = |sent, of| sent_words(sent, of, "verifying");
-        assert_eq!(words(1 << 20, 3 << 20), "1 MiB of 3 MiB uploaded");
-        assert_eq!(words(3 << 20, 3 << 20), "3 MiB uploaded; verifying…");
-        assert_eq!(words(0, 0), "0 B of 0 B uploaded");
+    fn reports_progress_and_then_the_next_step() {
+        let message = |sent, total| progress_message(sent, total, "verifying");
+        assert_eq!(message(1 << 20, 3 << 20), "1 MiB of 3 MiB uploaded");
+        assert_eq!(message(3 << 20, 3 << 20), "3 MiB uploaded; verifying…");
+        assert_eq!(message(0, 0), "0 B of 0 B uploaded");
     }
 }

@@ -12,66 +12,67 @@ use quorate_domain::{
 use std::time::Duration;
 
 /// How long what was read counts.
-pub(super) const AGAIN: Duration = Duration::from_secs(300);
+pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 
 /// What is known.
 #[derive(Clone, Copy)]
-pub(crate) struct Backups(RwSignal<Vec<(ClusterId, BackupHealth)>>);
+pub(crate) struct BackupHealthStore(RwSignal<Vec<(ClusterId, BackupHealth)>>);
 
-impl Backups {
+impl BackupHealthStore {
     pub(super) fn new() -> Self {
         Self(RwSignal::new(Vec::new()))
     }
 
     /// Takes over what a page was rendered with.
-    pub(crate) fn seed(self, news: Vec<(ClusterId, BackupHealth)>) {
-        let known = |(id, health): &(ClusterId, BackupHealth)| {
-            self.0.with_untracked(|all| all.iter().any(|(known, is)| known == id && is == health))
+    pub(crate) fn seed(self, updates: Vec<(ClusterId, BackupHealth)>) {
+        let is_unchanged = |(id, health): &(ClusterId, BackupHealth)| {
+            self.0
+                .with_untracked(|healths| healths.iter().any(|(stored_id, stored)| stored_id == id && stored == health))
         };
-        if news.iter().all(known) {
+        if updates.iter().all(is_unchanged) {
             return;
         }
-        self.0.update(|all| {
-            for (id, health) in news {
-                match all.iter_mut().find(|(known, _)| *known == id) {
-                    Some(known) => known.1 = health,
-                    None => all.push((id, health)),
+        self.0.update(|healths| {
+            for (id, health) in updates {
+                match healths.iter_mut().find(|(stored_id, _)| *stored_id == id) {
+                    Some(entry) => entry.1 = health,
+                    None => healths.push((id, health)),
                 }
             }
         });
     }
 
     /// How those of a cluster stand, if that is known.
-    pub(crate) fn of(self, id: &ClusterId) -> Option<BackupHealth> {
-        self.0.with(|all| all.iter().find(|(known, _)| known == id).map(|(_, health)| health.clone()))
+    pub(crate) fn get(self, id: &ClusterId) -> Option<BackupHealth> {
+        self.0.with(|healths| healths.iter().find(|(stored_id, _)| stored_id == id).map(|(_, health)| health.clone()))
     }
 
     /// Reads again what somebody looks at.
-    pub(crate) fn read_again(self) {
+    pub(crate) fn refresh(self) {
         if self.0.try_with_untracked(Vec::is_empty) != Some(false) {
             return;
         }
         spawn_local(async move {
-            if let Ok(all) = rpc::snapshots::backup_healths().await {
-                self.seed(all);
+            if let Ok(healths) = rpc::snapshots::backup_healths().await {
+                self.seed(healths);
             }
         });
     }
 
-    pub(super) fn hear(self, message: &LiveMessage) {
-        let again = match message {
-            LiveMessage::Snapshot { snapshot } => changes_how_it_stands(snapshot),
+    pub(super) fn on_message(self, message: &LiveMessage) {
+        let needs_refresh = match message {
+            LiveMessage::Snapshot { snapshot } => affects_health(snapshot),
             LiveMessage::SnapshotGone { .. } | LiveMessage::Hello { .. } => true,
             _ => false,
         };
-        if again {
-            self.read_again();
+        if needs_refresh {
+            self.refresh();
         }
     }
 }
 
 /// Bytes that come change nothing.
-fn changes_how_it_stands(snapshot: &Snapshot) -> bool {
+fn affects_health(snapshot: &Snapshot) -> bool {
     snapshot.state != SnapshotState::Taking || snapshot.bytes.0 == 0
 }
 
@@ -79,15 +80,15 @@ fn changes_how_it_stands(snapshot: &Snapshot) -> bool {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::wide::Wide;
+    use quorate_domain::json_u64::JsonU64;
 
     #[test]
-    fn a_snapshot_that_comes_on_changes_nothing_until_it_ends() {
+    fn snapshot_progress_does_not_affect_health() {
         let mut snapshot = sample::snapshot();
-        assert!(changes_how_it_stands(&snapshot));
+        assert!(affects_health(&snapshot));
         snapshot.state = SnapshotState::Taking;
-        assert!(!changes_how_it_stands(&snapshot));
-        snapshot.bytes = Wide(0);
-        assert!(changes_how_it_stands(&snapshot));
+        assert!(!affects_health(&snapshot));
+        snapshot.bytes = JsonU64(0);
+        assert!(affects_health(&snapshot));
     }
 }

@@ -23,7 +23,7 @@ impl Decoder {
         }
         let message = parse(text)?;
         if let LiveMessage::Cluster { view } = &message {
-            self.0.retain(|known| known.id != view.id);
+            self.0.retain(|existing| existing.id != view.id);
             self.0.push((**view).clone());
         }
         Some(message)
@@ -32,36 +32,40 @@ impl Decoder {
 
 /// The message in `text`; none when this page does not know it.
 fn parse(text: &str) -> Option<LiveMessage> {
-    let mut value = json::value(text)?;
+    let mut value = json::parse(text)?;
     let kind = value.get("type")?.as_str()?.to_owned();
     let value = &mut value;
     Some(match kind.as_str() {
-        "hello" => LiveMessage::Hello { version: part(value, "version")? },
-        "cluster" => LiveMessage::Cluster { view: Box::new(part(value, "view")?) },
-        "cluster_gone" => LiveMessage::ClusterGone { cluster: part(value, "cluster")? },
-        "cluster_event" => LiveMessage::ClusterEvent { event: part(value, "event")? },
+        "hello" => LiveMessage::Hello { version: take_field(value, "version")? },
+        "cluster" => LiveMessage::Cluster { view: Box::new(take_field(value, "view")?) },
+        "cluster_gone" => LiveMessage::ClusterGone { cluster: take_field(value, "cluster")? },
+        "cluster_event" => LiveMessage::ClusterEvent { event: take_field(value, "event")? },
         "operation" => LiveMessage::Operation {
-            summary: part(value, "summary")?,
-            steps: part(value, "steps")?,
-            entry: part(value, "entry")?,
+            summary: take_field(value, "summary")?,
+            steps: take_field(value, "steps")?,
+            entry: take_field(value, "entry")?,
         },
-        "output" => LiveMessage::Output { operation: part(value, "operation")?, lines: part(value, "lines")? },
-        "journal" => LiveMessage::Journal { cluster: part(value, "cluster")?, journal: part(value, "journal")? },
-        "keys" => LiveMessage::Keys { cluster: part(value, "cluster")?, news: part(value, "news")? },
-        "approval" => LiveMessage::Approval { request: part(value, "request")? },
-        "host_changed" => LiveMessage::HostChanged { host: part(value, "host")? },
-        "host_sweep" => LiveMessage::HostSweep { sweep: part(value, "sweep")? },
-        "snapshot" => LiveMessage::Snapshot { snapshot: Box::new(part(value, "snapshot")?) },
-        "snapshot_gone" => LiveMessage::SnapshotGone { snapshot: part(value, "snapshot")? },
+        "output" => {
+            LiveMessage::Output { operation: take_field(value, "operation")?, lines: take_field(value, "lines")? }
+        }
+        "journal" => {
+            LiveMessage::Journal { cluster: take_field(value, "cluster")?, journal: take_field(value, "journal")? }
+        }
+        "keys" => LiveMessage::Keys { cluster: take_field(value, "cluster")?, news: take_field(value, "news")? },
+        "approval" => LiveMessage::Approval { request: take_field(value, "request")? },
+        "host_changed" => LiveMessage::HostChanged { host: take_field(value, "host")? },
+        "host_sweep" => LiveMessage::HostSweep { sweep: take_field(value, "sweep")? },
+        "snapshot" => LiveMessage::Snapshot { snapshot: Box::new(take_field(value, "snapshot")?) },
+        "snapshot_gone" => LiveMessage::SnapshotGone { snapshot: take_field(value, "snapshot")? },
         "console_backups" => LiveMessage::ConsoleBackups,
         "findings" => LiveMessage::Findings,
-        "goodbye" => LiveMessage::Goodbye { reason: part(value, "reason")? },
+        "goodbye" => LiveMessage::Goodbye { reason: take_field(value, "reason")? },
         _ => return None,
     })
 }
 
-fn part<T: DeserializeOwned>(value: &mut Value, name: &str) -> Option<T> {
-    json::read(value.get_mut(name).map(Value::take).unwrap_or_default())
+fn take_field<T: DeserializeOwned>(value: &mut Value, name: &str) -> Option<T> {
+    json::from_value(value.get_mut(name).map(Value::take).unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -71,16 +75,16 @@ mod tests {
     use quorate_domain::{
         ClusterId, HostId, OperationId, SnapshotId, Timestamp,
         cluster::{ClusterEvent, ClusterEventKind},
-        fleet::HostSweep,
-        keys::{Key, KeyChange, KeyMeta, KeyNews},
+        fleet::BulkCheckProgress,
+        json_u64::JsonU64,
+        keys::{Key, KeyChange, KeyMeta, KeyWatchEvents},
         operation::{LogEntry, LogKind, OutputLine, StepState},
-        wide::Wide,
     };
 
-    fn news() -> KeyNews {
-        let (create_revision, mod_revision, version) = (Wide(2), Wide(u64::MAX), Wide(3));
+    fn key_changes() -> KeyWatchEvents {
+        let (create_revision, mod_revision, version) = (JsonU64(2), JsonU64(u64::MAX), JsonU64(3));
         let meta =
-            KeyMeta { create_revision, mod_revision, version, lease: None, size: Some(Wide(1)), changed_at: None };
+            KeyMeta { create_revision, mod_revision, version, lease: None, size: Some(JsonU64(1)), changed_at: None };
         let change = KeyChange {
             key: Key(b"/a/\0\xff".to_vec()),
             revision: mod_revision,
@@ -90,7 +94,7 @@ mod tests {
             before: None,
         };
         let (missed, problem) = ("3 changes came at once".into(), String::new());
-        KeyNews { prefix: Key::raw("/a/"), changes: vec![change], revision: mod_revision, missed, problem }
+        KeyWatchEvents { prefix: Key::raw("/a/"), changes: vec![change], revision: mod_revision, missed, problem }
     }
 
     fn every_message() -> Vec<LiveMessage> {
@@ -111,7 +115,7 @@ mod tests {
             host: "lab1".into(),
             text: "active".into(),
         };
-        let moved = |entry| LiveMessage::Operation {
+        let operation_message = |entry| LiveMessage::Operation {
             summary: sample::operation(1),
             steps: vec![StepState::Done, StepState::Running],
             entry,
@@ -121,14 +125,14 @@ mod tests {
             LiveMessage::Cluster { view: Box::new(sample::view("demo", 3, 2)) },
             LiveMessage::ClusterGone { cluster: cluster.clone() },
             LiveMessage::ClusterEvent { event: event(cluster) },
-            moved(Some(entry)),
-            moved(None),
+            operation_message(Some(entry)),
+            operation_message(None),
             LiveMessage::Output { operation, lines: vec![line] },
             LiveMessage::Journal { cluster: ClusterId::from_random([1; 10]), journal: sample::journal("lab1", &[5]) },
-            LiveMessage::Keys { cluster: ClusterId::from_random([1; 10]), news: news() },
+            LiveMessage::Keys { cluster: ClusterId::from_random([1; 10]), news: key_changes() },
             LiveMessage::Approval { request: sample::approval() },
             LiveMessage::HostChanged { host: HostId::from_random([3; 10]) },
-            LiveMessage::HostSweep { sweep: HostSweep { done: 4, of: 100, failed: 1, running: true } },
+            LiveMessage::HostSweep { sweep: BulkCheckProgress { done: 4, total: 100, failed: 1, running: true } },
             LiveMessage::Snapshot { snapshot: Box::new(sample::snapshot()) },
             LiveMessage::SnapshotGone { snapshot: SnapshotId::from_random([4; 10]) },
             LiveMessage::ConsoleBackups,
@@ -141,9 +145,9 @@ mod tests {
     fn a_delta_reproduces_the_next_view() {
         let old = sample::view("demo", 3, 3);
         let mut new = old.clone();
-        (new.seq, new.taken_at) = (Wide(old.seq.0 + 1), old.taken_at.plus_millis(1000));
+        (new.seq, new.taken_at) = (JsonU64(old.seq.0 + 1), old.taken_at.plus_millis(1000));
         let status = new.members[1].status.as_mut().expect("a status");
-        (status.answer_micros, status.revision) = (1, Wide(u64::MAX));
+        (status.answer_micros, status.revision) = (1, JsonU64(u64::MAX));
         let text = delta::encode(&old, &new).expect("only numbers changed");
         assert!(text.len() < 80, "{text}");
 
@@ -163,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn every_message_is_listened_for() {
+    fn stream_listens_for_every_message_type() {
         for message in every_message() {
             let value = serde_json::to_value(&message).expect("json");
             let name = value["type"].as_str().expect("a name");
@@ -172,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn every_message_reads_as_serde_reads_it() {
+    fn decodes_every_message_like_serde() {
         for message in every_message() {
             let text = serde_json::to_string(&message).expect("json");
             assert_eq!(parse(&text).as_ref(), Some(&message), "{text}");

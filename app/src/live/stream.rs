@@ -1,7 +1,7 @@
 //! The one EventSource of a tab. Invariant: none is open while the tab is hidden (browsers allow six connections an
 //! origin); what it carries is applied by `Live`, which needs no browser.
 
-use super::{Link, Live, Watched, message::Decoder};
+use super::{Live, StreamState, Subscription, message::Decoder};
 use crate::routes;
 use leptos::{prelude::*, task::spawn_local};
 use send_wrapper::SendWrapper;
@@ -30,7 +30,7 @@ pub(super) const EVENTS: [&str; 17] = [
     "goodbye",
 ];
 /// Wait before a stream that the server refused is tried again.
-const RETRY: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// An open stream; dropping it closes it.
 pub(super) struct Stream {
@@ -48,39 +48,42 @@ impl Drop for Stream {
 
 /// Opens the stream and follows the tab's visibility from now on.
 pub(super) fn start(live: Live) {
-    let follow = Closure::<dyn FnMut()>::new(move || {
-        if hidden() {
+    let on_visibility_change = Closure::<dyn FnMut()>::new(move || {
+        if is_tab_hidden() {
             live.stream.set_value(None);
-            live.away.set_value(true);
-            live.link.set(Link::Paused);
+            live.interrupted.set_value(true);
+            live.state.set(StreamState::Paused);
         } else {
             open(live);
         }
     });
-    let _ = document().add_event_listener_with_callback("visibilitychange", follow.as_ref().unchecked_ref());
+    let _ =
+        document().add_event_listener_with_callback("visibilitychange", on_visibility_change.as_ref().unchecked_ref());
     // Lives as long as the tab.
-    follow.forget();
-    if !hidden() {
+    on_visibility_change.forget();
+    if !is_tab_hidden() {
         open(live);
     }
 }
 
-fn hidden() -> bool {
+fn is_tab_hidden() -> bool {
     document().visibility_state() == VisibilityState::Hidden
 }
 
 /// Opens the stream anew, for what is watched now.
 pub(super) fn open(live: Live) {
-    if !live.session.present() || live.link.get_untracked() == Link::Ended {
+    if !live.session.is_active() || live.state.get_untracked() == StreamState::Ended {
         return;
     }
     live.stream.set_value(None);
-    live.link.set(Link::Connecting);
-    live.carried.set_value(live.watched.get_value());
-    let url = live.watched.with_value(|watched| match watched {
-        Some(Watched::Output(operation, after)) => format!("/events?deltas=true&operation={operation}&after={after}"),
-        Some(Watched::Journals(cluster)) => format!("/events?deltas=true&journals={cluster}"),
-        Some(Watched::Keys(cluster, prefix)) => {
+    live.state.set(StreamState::Connecting);
+    live.active_subscription.set_value(live.subscription.get_value());
+    let url = live.subscription.with_value(|subscription| match subscription {
+        Some(Subscription::Output(operation, after)) => {
+            format!("/events?deltas=true&operation={operation}&after={after}")
+        }
+        Some(Subscription::Journals(cluster)) => format!("/events?deltas=true&journals={cluster}"),
+        Some(Subscription::Keys(cluster, prefix)) => {
             format!("/events?deltas=true&keys={cluster}&key_prefix={}", routes::escape(&prefix.to_string()))
         }
         None => "/events?deltas=true".to_owned(),
@@ -96,12 +99,12 @@ pub(super) fn open(live: Live) {
     for name in EVENTS {
         let _ = source.add_event_listener_with_callback(name, message.as_ref().unchecked_ref());
     }
-    let closed = source.clone();
+    let error_source = source.clone();
     let error = Closure::<dyn FnMut(Event)>::new(move |_| {
-        live.away.set_value(true);
-        live.link.set(Link::Lost);
+        live.interrupted.set_value(true);
+        live.state.set(StreamState::Lost);
         // A refused stream stays closed; a broken one is opened again by the browser.
-        if closed.ready_state() == EventSource::CLOSED {
+        if error_source.ready_state() == EventSource::CLOSED {
             retry(live);
         }
     });
@@ -114,15 +117,15 @@ pub(super) fn retry(live: Live) {
     set_timeout(
         move || {
             spawn_local(async move {
-                if live.session.seems_over().await && live.session.is_over().await {
-                    live.link.set(Link::Ended);
-                } else if hidden() {
-                    live.link.set(Link::Paused);
+                if live.session.query_ended().await && live.session.confirm_ended().await {
+                    live.state.set(StreamState::Ended);
+                } else if is_tab_hidden() {
+                    live.state.set(StreamState::Paused);
                 } else {
                     open(live);
                 }
             });
         },
-        RETRY,
+        RETRY_DELAY,
     );
 }

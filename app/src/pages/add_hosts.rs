@@ -3,21 +3,21 @@
 
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         copy::CopyBox,
         field::{Field, Select, TextArea},
         form::form,
-        known_hosts::KnownLines,
+        known_hosts::KnownHostsInput,
         load::load,
         task::Task,
         toast::Toasts,
     },
-    data::{Boxed, Data, memo},
+    data::{Boxed, PageData, memo},
     format,
     navigate::Navigator,
-    pages::{entry, host_edit, page_head},
+    pages::{host_edit, login, page_head},
     routes, rpc,
-    rpc::hosts::Choices,
+    rpc::hosts::ConnectionOptions,
     session::SecretInput,
 };
 use leptos::prelude::*;
@@ -30,38 +30,38 @@ use quorate_domain::{
 
 /// The parser's errors, one per line, with their line numbers.
 fn parse_errors(list: &HostList) -> Option<String> {
-    let all: Vec<String> = list.errors.iter().map(|(n, why)| format!("Line {n}: {why}")).collect();
-    (!all.is_empty()).then(|| all.join("\n"))
+    let messages: Vec<String> = list.errors.iter().map(|(n, reason)| format!("Line {n}: {reason}")).collect();
+    (!messages.is_empty()).then(|| messages.join("\n"))
 }
 
 /// The server's errors (`hosts.1.target`), with the numbers of the pasted lines.
 fn server_errors(list: &HostList, problem: &Problem) -> Option<String> {
-    let of = |field: &str| {
+    let line_of = |field: &str| {
         let index: usize = field.strip_prefix("hosts.")?.split('.').next()?.parse().ok()?;
         list.hosts.get(index).map(|(line, _)| *line)
     };
-    let all: Vec<String> = problem
+    let messages: Vec<String> = problem
         .fields
         .iter()
         .filter(|f| f.field != "known_hosts")
-        .map(|f| match of(&f.field) {
+        .map(|f| match line_of(&f.field) {
             Some(line) => format!("Line {line}: {}", f.message),
             None => f.message.clone(),
         })
         .collect();
-    (!all.is_empty()).then(|| all.join("\n"))
+    (!messages.is_empty()).then(|| messages.join("\n"))
 }
 
 /// The page.
 #[component]
 pub(crate) fn AddHosts() -> AnyView {
-    let key = Data::new(rpc::hosts::public_key);
+    let key = PageData::new(rpc::hosts::public_key);
     let query = use_query_map();
-    let first = memo(move || query.with(|q| q.get_str("first").is_some()));
+    let is_first_run = memo(move || query.with(|q| q.get_str("first").is_some()));
     view! {
         {page_head("Add hosts", ().into_any())}
-        {move || first.get().then(|| view! {
-            {entry::progress(1)}
+        {move || is_first_run.get().then(|| view! {
+            {login::setup_progress(1)}
             <p class="note tone-info">
                 "The master key (master.key, next to the database) decrypts all secrets in the database. Back \
                  it up separately from the database."
@@ -74,7 +74,7 @@ pub(crate) fn AddHosts() -> AnyView {
         </section>
         <section class="panel" aria-label="Hosts to add">
             <h2>"2. Enter the hosts"</h2>
-            {load(Data::new(rpc::hosts::host_choices), |choices| view! { <AddForm choices=choices/> }.boxed())}
+            {load(PageData::new(rpc::hosts::host_choices), |choices| view! { <AddForm choices=choices/> }.boxed())}
         </section>
     }
     .boxed()
@@ -83,55 +83,55 @@ pub(crate) fn AddHosts() -> AnyView {
 /// The key's line and its public half.
 pub(crate) fn key_box(key: ConsoleKey) -> AnyView {
     view! {
-        <CopyBox text=key.one_liner what="Command"/>
+        <CopyBox text=key.one_liner label="Command"/>
         <p class="muted">
             "Or install the public key manually. If the SSH user has a password, the console can install the \
              key: trust the host key, then open the host's page."
         </p>
-        <CopyBox text=key.public_key what="Key"/>
+        <CopyBox text=key.public_key label="Key"/>
         <p class="muted">"Fingerprint "<code>{key.fingerprint}</code></p>
         <p class="muted">"For hosts that refuse Ed25519 keys, such as hosts in FIPS mode:"</p>
-        <CopyBox text=key.ecdsa_public_key what="ECDSA key"/>
+        <CopyBox text=key.ecdsa_public_key label="ECDSA key"/>
     }
     .boxed()
 }
 
 #[component]
-fn AddForm(choices: Choices) -> AnyView {
+fn AddForm(choices: ConnectionOptions) -> AnyView {
     let (hosts, keys) = choices;
     let text = RwSignal::new(String::new());
     let elevation = RwSignal::new("guess".to_owned());
     let (jump, key) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
     let password = RwSignal::new(String::new());
-    let known = KnownLines::new();
+    let known_hosts = KnownHostsInput::new();
     let toasts = Toasts::get();
     let task = Task::new();
     let lines = memo(move || text.with(|text| HostList::parse(text)));
     let ignored = memo(move || lines.with(|list| list.ignored.join(", ")));
     // Complaints while a line is being typed would be noise: they come with the first press.
-    let pressed = RwSignal::new(false);
+    let submitted = RwSignal::new(false);
     let error = Signal::derive(move || {
-        let typed = pressed.get().then(|| lines.with(parse_errors)).flatten();
-        typed.or_else(|| task.problem.with(|p| p.as_ref().and_then(|p| lines.with(|l| server_errors(l, p)))))
+        let input_errors = submitted.get().then(|| lines.with(parse_errors)).flatten();
+        input_errors.or_else(|| task.problem.with(|p| p.as_ref().and_then(|p| lines.with(|l| server_errors(l, p)))))
     });
     let navigator = Navigator::get();
     let add = Callback::new(move |()| {
-        pressed.set(true);
-        let now = lines.get_untracked();
-        if now.hosts.is_empty() || !now.errors.is_empty() {
+        submitted.set(true);
+        let host_list = lines.get_untracked();
+        if host_list.hosts.is_empty() || !host_list.errors.is_empty() {
             return;
         }
-        let elevation = host_edit::elevation_of(&elevation.read_untracked());
+        let elevation = host_edit::parse_elevation(&elevation.read_untracked());
         let (jump, key) = (jump.with_untracked(|id| id.parse().ok()), key.with_untracked(|id| id.parse().ok()));
         let with_options = |(_, host)| NewHost { elevation, jump: jump.clone(), key: key.clone(), ..host };
-        let hosts: Vec<NewHost> = now.hosts.into_iter().map(with_options).collect();
-        let typed = password.get_untracked();
-        let secret = (!typed.is_empty()).then(|| SecretInput::new(typed));
+        let hosts: Vec<NewHost> = host_list.hosts.into_iter().map(with_options).collect();
+        let input_errors = password.get_untracked();
+        let secret = (!input_errors.is_empty()).then(|| SecretInput::new(input_errors));
         task.run(move || {
             let (hosts, secret) = (hosts.clone(), secret.clone());
             async move {
-                let added = rpc::hosts::add_hosts(hosts, secret, known.pasted()).await?;
-                toasts.say(format!("{} added. Verify the host keys next.", format::plural(added.len(), "host")));
+                let added = rpc::hosts::add_hosts(hosts, secret, known_hosts.to_request()).await?;
+                toasts.show(format!("{} added. Verify the host keys next.", format::plural(added.len(), "host")));
                 navigator.go(routes::HOSTS);
                 Ok(())
             }
@@ -139,7 +139,7 @@ fn AddForm(choices: Choices) -> AnyView {
     });
     let mut options = vec![("guess".to_owned(), "Automatic: sudo unless the user is root".to_owned())];
     options.extend(host_edit::elevation_options());
-    let asks = memo(move || elevation.with(|e| e == "sudo_password"));
+    let needs_password = memo(move || elevation.with(|e| e == "sudo_password"));
     let label = Signal::derive(move || match lines.with(|l| l.hosts.len()) {
         0 => "Add hosts".to_owned(),
         n => format!("Add {}", format::plural(n, "host")),
@@ -152,18 +152,18 @@ fn AddForm(choices: Choices) -> AnyView {
             <p class="muted" role="status">{format!("Ignored variables: {names}")}</p>
         }))}
         {(!hosts.is_empty()).then(|| view! {
-            <Select label="Connection" name="jump" value=jump options=host_edit::way_options(hosts) hint="Use a jump host if the console cannot reach these hosts directly."/>
+            <Select label="Connection" name="jump" value=jump options=host_edit::jump_host_options(hosts) hint="Use a jump host if the console cannot reach these hosts directly."/>
         })}
         {(!keys.is_empty()).then(|| view! {
             <Select label="SSH key" name="key" value=key options=host_edit::key_options(keys)/>
         })}
         <Select label="Root access" name="elevation" value=elevation options=options/>
-        {move || asks.get().then(|| view! {
+        {move || needs_password.get().then(|| view! {
             <Field label="sudo password" name="sudo_password" kind="password" autocomplete="new-password" value=password hint="The password that sudo asks the SSH user for, on all these hosts. Stored encrypted."/>
         })}
-        {known.fields(task, 3, "Optional. Hosts with a matching key are trusted immediately. Verify the others manually.")}
+        {known_hosts.fields(task, 3, "Optional. Hosts with a matching key are trusted immediately. Verify the others manually.")}
     };
-    let button = view! { <Button label=label look=Look::Primary submit=true busy=task.busy/> };
+    let button = view! { <Button label=label variant=ButtonVariant::Primary submit=true busy=task.busy/> };
     form(task, add, fields.into_any(), button.into_any())
 }
 
@@ -173,7 +173,7 @@ mod tests {
     use quorate_domain::{ProblemKind, problem::FieldError};
 
     #[test]
-    fn what_the_server_refuses_is_said_at_the_pasted_line() {
+    fn maps_server_errors_to_pasted_line_numbers() {
         let lines = HostList::parse("a\n\nb");
         let fields = vec![FieldError { field: "hosts.1.target".into(), message: "b is registered already".into() }];
         let problem = Problem { kind: ProblemKind::Invalid, title: String::new(), detail: String::new(), fields };

@@ -1,19 +1,19 @@
 //! Requests for a second person's approval: what waits, what became of the others? Invariant: lists are live; one request has its own
 //! page (`one`).
 
-mod one;
+mod detail;
 
-pub(crate) use one::Approval;
+pub(crate) use detail::Approval;
 
 use crate::{
     components::{
         badge::Tone,
-        button::{Look, link_button},
+        button::{ButtonVariant, link_button},
         empty::empty_state,
         load::load,
         table::{Cell, Column, DataTable, Row},
     },
-    data::{Boxed, Data, memo},
+    data::{Boxed, PageData, memo},
     live::Live,
     pages::page_head,
     routes, rpc,
@@ -35,12 +35,12 @@ const COLUMNS: [Column; 6] = [
 ];
 
 /// What became of a request, and how much that weighs.
-fn standing(request: &ApprovalRequest) -> (Tone, String) {
-    let by = &request.decided_by;
+fn status(request: &ApprovalRequest) -> (Tone, String) {
+    let decided_by = &request.decided_by;
     match request.state {
         ApprovalState::Open => (Tone::Info, "Awaiting approval".into()),
-        ApprovalState::Approved => (Tone::Ok, format!("Approved by {by}")),
-        ApprovalState::Rejected => (Tone::Quiet, format!("Rejected by {by}")),
+        ApprovalState::Approved => (Tone::Ok, format!("Approved by {decided_by}")),
+        ApprovalState::Rejected => (Tone::Quiet, format!("Rejected by {decided_by}")),
         ApprovalState::Withdrawn => (Tone::Quiet, "Withdrawn".into()),
         ApprovalState::Expired => (Tone::Quiet, "Expired".into()),
         ApprovalState::Void => (Tone::Quiet, format!("Void: {}", request.decision)),
@@ -48,7 +48,7 @@ fn standing(request: &ApprovalRequest) -> (Tone, String) {
 }
 
 fn row(request: &ApprovalRequest) -> Row {
-    let (tone, text) = standing(request);
+    let (tone, text) = status(request);
     Row {
         key: request.id.to_string(),
         cells: vec![
@@ -67,48 +67,51 @@ fn row(request: &ApprovalRequest) -> Row {
 }
 
 /// Puts a newer word of a request in; open ones stay first.
-fn take_over(all: &mut Vec<ApprovalRequest>, new: ApprovalRequest) {
-    all.retain(|known| known.id != new.id);
-    all.push(new);
-    crate::order::sort_by_key(all, |of| (of.state != ApprovalState::Open, std::cmp::Reverse(of.requested_at)));
+fn upsert(requests: &mut Vec<ApprovalRequest>, updated: ApprovalRequest) {
+    requests.retain(|existing| existing.id != updated.id);
+    requests.push(updated);
+    crate::sorting::sort_by_key(requests, |request| {
+        (request.state != ApprovalState::Open, std::cmp::Reverse(request.requested_at))
+    });
 }
 
 /// The requests of a cluster or of all, kept up.
-fn kept_up(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> RwSignal<Vec<ApprovalRequest>> {
-    let (all, of) = (RwSignal::new(requests), cluster.clone());
+fn live_requests(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> RwSignal<Vec<ApprovalRequest>> {
+    let (current, cluster_filter) = (RwSignal::new(requests), cluster.clone());
     let reload = move || {
-        let of = of.clone();
+        let cluster_filter = cluster_filter.clone();
         spawn_local(async move {
-            let before = all.try_get_untracked().unwrap_or_default();
-            if let Ok(mut requests) = rpc::approvals::approvals(of).await {
+            let before = current.try_get_untracked().unwrap_or_default();
+            if let Ok(mut requests) = rpc::approvals::approvals(cluster_filter).await {
                 // What the stream told meanwhile is at least as new.
-                let told = all.try_get_untracked().into_iter().flatten().filter(|known| !before.contains(known));
-                told.for_each(|request| take_over(&mut requests, request));
-                let _ = all.try_set(requests);
+                let streamed =
+                    current.try_get_untracked().into_iter().flatten().filter(|request| !before.contains(request));
+                streamed.for_each(|request| upsert(&mut requests, request));
+                let _ = current.try_set(requests);
             }
         });
     };
     Live::get().keep_current(reload, move |message| match message {
         LiveMessage::Approval { request } if cluster.as_ref().is_none_or(|only| *only == request.cluster) => {
-            all.update(|all| take_over(all, request));
+            current.update(|current| upsert(current, request));
         }
         _ => {}
     });
-    all
+    current
 }
 
 /// The page of all.
 #[component]
 pub(crate) fn Approvals() -> AnyView {
-    let data = Data::new(|| rpc::approvals::approvals(None));
+    let data = PageData::new(|| rpc::approvals::approvals(None));
     view! {
-        {page_head("Approvals", link_button(Look::Bare, routes::OPERATIONS.to_owned(), "All operations"))}
+        {page_head("Approvals", link_button(ButtonVariant::Bare, routes::OPERATIONS.to_owned(), "All operations"))}
         {load(data, |requests| {
-            let all = kept_up(requests, None);
-            let rows = memo(move || all.with(|all| all.iter().map(row).collect::<Vec<_>>()));
-            let none = memo(move || all.with(Vec::is_empty));
+            let requests = live_requests(requests, None);
+            let rows = memo(move || requests.with(|requests| requests.iter().map(row).collect::<Vec<_>>()));
+            let is_empty = memo(move || requests.with(Vec::is_empty));
             view! {
-                {move || if none.get() {
+                {move || if is_empty.get() {
                     empty_state(
                         "No approval requests",
                         "With the two-person rule, a destructive operation requested by one user must be \
@@ -126,15 +129,15 @@ pub(crate) fn Approvals() -> AnyView {
 }
 
 /// Those that wait, above a list of operations; nothing while none does.
-pub(crate) fn waiting(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> AnyView {
-    let all = kept_up(requests, cluster);
-    let open = move |all: &Vec<ApprovalRequest>| {
-        all.iter().filter(|of| of.state == ApprovalState::Open).map(row).collect::<Vec<_>>()
+pub(crate) fn pending_panel(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> AnyView {
+    let current = live_requests(requests, cluster);
+    let open_rows = move |current: &Vec<ApprovalRequest>| {
+        current.iter().filter(|request| request.state == ApprovalState::Open).map(row).collect::<Vec<_>>()
     };
-    let rows = memo(move || all.with(open));
-    let some = memo(move || rows.with(|rows| !rows.is_empty()));
+    let rows = memo(move || current.with(open_rows));
+    let has_pending = memo(move || rows.with(|rows| !rows.is_empty()));
     let panel = move || {
-        some.get().then(|| {
+        has_pending.get().then(|| {
             view! {
                 <section class="panel" aria-label="Pending approval requests">
                     <h2>"Pending approval requests"</h2>
@@ -154,22 +157,25 @@ mod tests {
     use quorate_domain::{ApprovalId, Timestamp};
 
     #[test]
-    fn what_waits_stays_on_top_and_a_newer_word_takes_the_place_of_the_older() {
-        let of = |n: u8, at: i64| ApprovalRequest {
+    fn upsert_replaces_a_request_and_keeps_open_requests_first() {
+        let request = |n: u8, at: i64| ApprovalRequest {
             id: ApprovalId::from_random([n; 10]),
             requested_at: Timestamp(at),
             ..sample::approval()
         };
-        let mut all = vec![of(1, 10)];
-        take_over(&mut all, of(2, 20));
-        take_over(&mut all, ApprovalRequest { state: ApprovalState::Rejected, ..of(2, 20) });
-        assert_eq!(all.iter().map(|of| of.state).collect::<Vec<_>>(), [ApprovalState::Open, ApprovalState::Rejected]);
+        let mut requests = vec![request(1, 10)];
+        upsert(&mut requests, request(2, 20));
+        upsert(&mut requests, ApprovalRequest { state: ApprovalState::Rejected, ..request(2, 20) });
+        assert_eq!(
+            requests.iter().map(|request| request.state).collect::<Vec<_>>(),
+            [ApprovalState::Open, ApprovalState::Rejected]
+        );
     }
 
     #[test]
-    fn who_decided_is_said_in_words() {
+    fn status_names_the_approver() {
         let decided = |state| ApprovalRequest { state, decided_by: "bea".into(), ..sample::approval() };
-        assert_eq!(standing(&decided(ApprovalState::Approved)).1, "Approved by bea");
-        assert_eq!(standing(&sample::approval()), (Tone::Info, "Awaiting approval".into()));
+        assert_eq!(status(&decided(ApprovalState::Approved)).1, "Approved by bea");
+        assert_eq!(status(&sample::approval()), (Tone::Info, "Awaiting approval".into()));
     }
 }

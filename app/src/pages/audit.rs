@@ -1,13 +1,13 @@
 //! The audit trail: who did what, from where, how did it end? Invariant: what is looked for stands in the URL, and the page works
 //! without scripts: the filter is a form, pages are links, files are links.
 
-mod asked;
-mod whole;
+mod filter;
+mod integrity;
 
 use crate::{
     components::{
         badge::Tone,
-        button::{Button, Look, link_button},
+        button::{Button, ButtonVariant, link_button},
         empty::empty_state,
         field::{Field, Select},
         icon::Icon,
@@ -15,13 +15,13 @@ use crate::{
         table::{Cell, Column, DataTable, Row},
         time,
     },
-    data::{Boxed, Data},
+    data::{Boxed, PageData},
     format,
     navigate::Navigator,
     pages::page_head,
     routes, rpc,
 };
-use asked::Asked;
+use filter::AuditUrlQuery;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 use quorate_domain::audit::{AuditEvent, AuditOutcome, AuditPage, AuditShipping};
@@ -63,26 +63,26 @@ fn row(event: &AuditEvent) -> Row {
 #[component]
 pub(crate) fn Audit() -> AnyView {
     let query = use_location().search;
-    let data = Data::keyed(query, |query| async move {
-        let asked = Asked::read(&query);
-        rpc::audit::audit(asked.filter(), asked.before).await
+    let data = PageData::keyed(query, |query| async move {
+        let params = AuditUrlQuery::parse(&query);
+        rpc::audit::audit(params.filter(), params.before).await
     });
-    let file = move |format: &'static str| query.with(|query| Asked::read(query).file(format));
-    let files = view! {
-        <a class=Look::Plain.class() href=move || file("csv") download="audit.csv" rel="external">"Export CSV"</a>
-        <a class=Look::Plain.class() href=move || file("ndjson") download="audit.ndjson" rel="external">"Export NDJSON"</a>
+    let export_url = move |format: &'static str| query.with(|query| AuditUrlQuery::parse(query).export_url(format));
+    let export_links = view! {
+        <a class=ButtonVariant::Plain.class() href=move || export_url("csv") download="audit.csv" rel="external">"Export CSV"</a>
+        <a class=ButtonVariant::Plain.class() href=move || export_url("ndjson") download="audit.ndjson" rel="external">"Export NDJSON"</a>
     };
     view! {
-        {page_head("Audit log", files.into_any())}
+        {page_head("Audit log", export_links.into_any())}
         {filter_form(query)}
-        {load(data, move |page| trail(page, &query.with_untracked(|query| Asked::read(query))))}
+        {load(data, move |page| audit_log(page, &query.with_untracked(|query| AuditUrlQuery::parse(query))))}
     }
     .boxed()
 }
 
 /// What is typed, before it is asked for.
 #[derive(Clone, Copy)]
-struct Form {
+struct FilterForm {
     actor: RwSignal<String>,
     action: RwSignal<String>,
     object: RwSignal<String>,
@@ -92,31 +92,31 @@ struct Form {
     text: RwSignal<String>,
 }
 
-impl Form {
-    fn new(asked: Asked) -> Self {
+impl FilterForm {
+    fn new(params: AuditUrlQuery) -> Self {
         Self {
-            actor: RwSignal::new(asked.actor),
-            action: RwSignal::new(asked.action),
-            object: RwSignal::new(asked.object),
-            outcome: RwSignal::new(asked.outcome),
-            from: RwSignal::new(asked.from),
-            until: RwSignal::new(asked.until),
-            text: RwSignal::new(asked.text),
+            actor: RwSignal::new(params.actor),
+            action: RwSignal::new(params.action),
+            object: RwSignal::new(params.object),
+            outcome: RwSignal::new(params.outcome),
+            from: RwSignal::new(params.from),
+            until: RwSignal::new(params.until),
+            text: RwSignal::new(params.text),
         }
     }
 
-    fn show(self, asked: Asked) {
-        self.actor.set(asked.actor);
-        self.action.set(asked.action);
-        self.object.set(asked.object);
-        self.outcome.set(asked.outcome);
-        self.from.set(asked.from);
-        self.until.set(asked.until);
-        self.text.set(asked.text);
+    fn fill(self, params: AuditUrlQuery) {
+        self.actor.set(params.actor);
+        self.action.set(params.action);
+        self.object.set(params.object);
+        self.outcome.set(params.outcome);
+        self.from.set(params.from);
+        self.until.set(params.until);
+        self.text.set(params.text);
     }
 
-    fn asked(self) -> Asked {
-        Asked {
+    fn to_query(self) -> AuditUrlQuery {
+        AuditUrlQuery {
             actor: self.actor.get_untracked(),
             action: self.action.get_untracked(),
             object: self.object.get_untracked(),
@@ -130,12 +130,12 @@ impl Form {
 }
 
 fn filter_form(query: Memo<String>) -> AnyView {
-    let form = Form::new(query.with_untracked(|query| Asked::read(query)));
+    let form = FilterForm::new(query.with_untracked(|query| AuditUrlQuery::parse(query)));
     // Going back shows what was asked for then.
-    Effect::new(move |first: Option<()>| {
-        let asked = query.with(|query| Asked::read(query));
-        if first.is_some() {
-            form.show(asked);
+    Effect::new(move |previous_run: Option<()>| {
+        let params = query.with(|query| AuditUrlQuery::parse(query));
+        if previous_run.is_some() {
+            form.fill(params);
         }
     });
     let navigator = Navigator::get();
@@ -150,7 +150,7 @@ fn filter_form(query: Memo<String>) -> AnyView {
             action=routes::AUDIT
             on:submit=move |event| {
                 event.prevent_default();
-                navigator.go(form.asked().page());
+                navigator.go(form.to_query().page_url());
             }
         >
             <Field label="Text" name="text" kind="search" value=form.text/>
@@ -161,26 +161,26 @@ fn filter_form(query: Memo<String>) -> AnyView {
             <Field label="Start date (UTC)" name="from" kind="date" value=form.from/>
             <Field label="End date (UTC)" name="until" kind="date" value=form.until/>
             <div class="form-actions">
-                <Button label="Filter" look=Look::Primary submit=true/>
-                {link_button(Look::Bare, routes::AUDIT, "Show all")}
+                <Button label="Filter" variant=ButtonVariant::Primary submit=true/>
+                {link_button(ButtonVariant::Bare, routes::AUDIT, "Show all")}
             </div>
         </form>
     }
     .boxed()
 }
 
-fn trail(page: AuditPage, asked: &Asked) -> AnyView {
-    let shipping = page.shipping.iter().map(ship).collect_view();
+fn audit_log(page: AuditPage, params: &AuditUrlQuery) -> AnyView {
+    let shipping = page.shipping.iter().map(shipping).collect_view();
     view! {
         {shipping}
-        {rows(&page, asked)}
-        {pages(page.next, asked)}
-        {whole::panel(&page.head)}
+        {event_table(&page, params)}
+        {pagination(page.next, params)}
+        {integrity::panel(&page.head)}
     }
     .boxed()
 }
 
-fn rows(page: &AuditPage, asked: &Asked) -> AnyView {
+fn event_table(page: &AuditPage, params: &AuditUrlQuery) -> AnyView {
     if !page.events.is_empty() {
         let rows: Vec<Row> = page.events.iter().map(row).collect();
         return view! {
@@ -188,22 +188,22 @@ fn rows(page: &AuditPage, asked: &Asked) -> AnyView {
         }
         .boxed();
     }
-    if asked.is_open() && asked.before.is_none() {
+    if params.is_unfiltered() && params.before.is_none() {
         return empty_state(
             "No audit events yet",
             "Logins, changes and denied requests are recorded here permanently.",
             ().into_any(),
         );
     }
-    let all = link_button(Look::Plain, routes::AUDIT, "Show all");
-    empty_state("No matching events", "Change the filter, or show all events.", all)
+    let show_all = link_button(ButtonVariant::Plain, routes::AUDIT, "Show all");
+    empty_state("No matching events", "Change the filter, or show all events.", show_all)
 }
 
 /// Links to older rows and back to the newest.
-fn pages(next: Option<i64>, asked: &Asked) -> AnyView {
-    let to = |before| Asked { before, ..asked.clone() }.page();
-    let newest = asked.before.map(|_| link_button(Look::Plain, to(None), "Newest"));
-    let older = next.map(|next| link_button(Look::Plain, to(Some(next)), "Older"));
+fn pagination(next: Option<i64>, params: &AuditUrlQuery) -> AnyView {
+    let url_before = |before| AuditUrlQuery { before, ..params.clone() }.page_url();
+    let newest = params.before.map(|_| link_button(ButtonVariant::Plain, url_before(None), "Newest"));
+    let older = next.map(|next| link_button(ButtonVariant::Plain, url_before(Some(next)), "Older"));
     if newest.is_none() && older.is_none() {
         return ().into_any();
     }
@@ -211,23 +211,23 @@ fn pages(next: Option<i64>, asked: &Asked) -> AnyView {
 }
 
 /// How sending to one place goes; a warning while it does not.
-fn ship(ship: &AuditShipping) -> AnyView {
-    let waiting = ship.waiting.unsigned_abs();
-    let waiting = format!("{} pending", format::counted(waiting, "event"));
+fn shipping(ship: &AuditShipping) -> AnyView {
+    let pending = ship.waiting.unsigned_abs();
+    let pending = format!("{} pending", format::plural_grouped(pending, "event"));
     if ship.problem.is_empty() {
-        let at = ship.at.map(|at| view! { ", last sent "{time::ago(at)} }.into_any());
+        let last_sent = ship.at.map(|last_sent| view! { ", last sent "{time::ago(last_sent)} }.into_any());
         return view! {
-            <p class="muted">"Forwarding events to "{ship.target.clone()}": "{waiting}{at}"."</p>
+            <p class="muted">"Forwarding events to "{ship.target.clone()}": "{pending}{last_sent}"."</p>
         }
         .boxed();
     }
-    let since = ship.failing_since.map(|at| view! { "First failed "{time::ago(at)}": " }.into_any());
+    let since = ship.failing_since.map(|last_sent| view! { "First failed "{time::ago(last_sent)}": " }.into_any());
     view! {
         <div class="note tone-risk" role="alert">
             {Icon::Risk.view()}
             <div>
                 <p class="note-title">"Cannot forward audit events to "{ship.target.clone()}</p>
-                <p>{since}{ship.problem.clone()}". "{waiting}". The console retries automatically."</p>
+                <p>{since}{ship.problem.clone()}". "{pending}". The console retries automatically."</p>
             </div>
         </div>
     }
@@ -240,7 +240,7 @@ mod tests {
     use quorate_domain::Timestamp;
 
     #[test]
-    fn a_row_has_a_cell_for_each_column() {
+    fn row_has_a_cell_for_each_column() {
         let event = AuditEvent {
             seq: 1204,
             at: Timestamp(0),

@@ -2,24 +2,24 @@
 //! stand in the fleet and on each cluster's page (`standing`). A cluster's own page of backups is `pages::cluster::backups`.
 
 mod actions;
+mod cluster_backups;
+mod console_backups;
 pub(crate) mod cron;
-mod drill_place;
+mod drill_host;
 mod drills;
 mod list;
-mod of_cluster;
-mod of_console;
 mod schedule_form;
 mod schedules;
 mod snapshot;
-pub(crate) mod standing;
+pub(crate) mod status;
 mod upload;
 mod vault_form;
 mod vaults;
 
-pub(crate) use of_cluster::of_cluster;
-pub(crate) use of_console::ConsoleCopies;
+pub(crate) use cluster_backups::cluster_backups_view;
+pub(crate) use console_backups::ConsoleBackupsPage;
 pub(crate) use snapshot::SnapshotPage;
-pub(crate) use upload::{Of, upload_dialog};
+pub(crate) use upload::{UploadTarget, upload_dialog};
 
 use crate::{
     clock::Clock,
@@ -31,15 +31,15 @@ use crate::{
         load::load,
         table::{Cell, Column, DataTable, Row},
     },
-    data::{Boxed, Data, memo},
+    data::{Boxed, PageData, memo},
     live::Live,
     pages::page_head,
     routes,
-    rpc::{self, console::CopiesPage},
+    rpc::{self, console::ConsoleBackupsPage},
     session::Session,
 };
 use leptos::prelude::*;
-use list::List;
+use list::SnapshotList;
 use quorate_domain::{
     Action, ClusterId, Timestamp,
     cluster::ClusterView,
@@ -57,18 +57,18 @@ const COLUMNS: [Column; 5] = [
 
 /// What the page begins with.
 #[derive(Clone, Serialize, Deserialize)]
-struct Page {
+struct BackupsPageData {
     clusters: Vec<ClusterView>,
     healths: Vec<(ClusterId, BackupHealth)>,
     snapshots: Vec<Snapshot>,
-    console: CopiesPage,
+    console: ConsoleBackupsPage,
 }
 
 /// The page.
 #[component]
 pub(crate) fn Backups() -> AnyView {
-    let data = Data::new(|| async {
-        Ok(Page {
+    let data = PageData::new(|| async {
+        Ok(BackupsPageData {
             clusters: rpc::clusters::fleet().await?,
             healths: rpc::snapshots::backup_healths().await?,
             snapshots: rpc::snapshots::list_snapshots(None, None, None).await?,
@@ -82,64 +82,64 @@ pub(crate) fn Backups() -> AnyView {
     .boxed()
 }
 
-fn content(page: Page) -> AnyView {
+fn content(page: BackupsPageData) -> AnyView {
     let live = Live::get();
     let clusters: Vec<_> = page.clusters.iter().map(|view| (view.id.clone(), view.name.clone())).collect();
     live.seed(page.clusters, true);
     live.backups().seed(page.healths);
     let vaults = RwSignal::new(page.console.vaults.clone());
-    vaults::follow(vaults);
-    let list = List::new(page.snapshots, None);
+    vaults::reload_on_snapshot_change(vaults);
+    let list = SnapshotList::new(page.snapshots, None);
     let uploading = RwSignal::new(false);
-    let upload = Session::get().may(Action::ManageSnapshots).then(|| {
-        let press = Callback::new(move |()| uploading.set(true));
-        view! { <Button label="Upload…" on_press=press/> }.into_any()
+    let upload = Session::get().can(Action::ManageSnapshots).then(|| {
+        let on_press = Callback::new(move |()| uploading.set(true));
+        view! { <Button label="Upload…" on_press=on_press/> }.into_any()
     });
-    let mut of = vec![(String::new(), "All clusters".to_owned())];
-    of.extend(clusters.iter().map(|(id, name)| (id.to_string(), name.clone())));
+    let mut cluster_options = vec![(String::new(), "All clusters".to_owned())];
+    cluster_options.extend(clusters.iter().map(|(id, name)| (id.to_string(), name.clone())));
     view! {
-        {standings()}
+        {status_table()}
         <section class="panel" aria-label="Snapshots">
             <div class="panel-head"><h2>"Snapshots"</h2><div class="page-actions">{upload}</div></div>
             <div class="backup-filters">
-                <Select label="Cluster" name="filter_cluster" value=list.cluster options=of/>
-                <Select label="State" name="filter_state" value=list.state options=states()/>
+                <Select label="Cluster" name="filter_cluster" value=list.cluster options=cluster_options/>
+                <Select label="State" name="filter_state" value=list.state options=state_options()/>
             </div>
             {list.view(vaults, true)}
         </section>
-        {upload_dialog(uploading, Of::Any(clusters), vaults, Callback::new(move |snapshot| list.put(snapshot)))}
+        {upload_dialog(uploading, UploadTarget::Selectable(clusters), vaults, Callback::new(move |snapshot| list.upsert(snapshot)))}
         {vaults::panel(vaults)}
-        {of_console::panel(page.console)}
+        {console_backups::panel(page.console)}
     }
     .boxed()
 }
 
-fn states() -> Vec<(String, String)> {
-    let all = [SnapshotState::Good, SnapshotState::Taking, SnapshotState::Failed];
-    let words = |state| match state {
+fn state_options() -> Vec<(String, String)> {
+    let states = [SnapshotState::Good, SnapshotState::Taking, SnapshotState::Failed];
+    let label = |state| match state {
         SnapshotState::Taking => "in progress",
         SnapshotState::Good => "good",
         SnapshotState::Failed => "failed",
     };
-    let of = all.map(|state| (state.as_str().to_owned(), words(state).to_owned()));
-    [(String::new(), "All states".to_owned())].into_iter().chain(of).collect()
+    let options = states.map(|state| (state.as_str().to_owned(), label(state).to_owned()));
+    [(String::new(), "All states".to_owned())].into_iter().chain(options).collect()
 }
 
 /// How every cluster stands, the worst first.
-fn standings() -> AnyView {
+fn status_table() -> AnyView {
     let (live, clock) = (Live::get(), Clock::get());
     let rows = memo(move || {
         let now = clock.now();
         let mut clusters = live.clusters();
-        crate::order::sort_by_key(&mut clusters, |view| view.name.clone());
-        let known = clusters.into_iter().filter_map(|view| Some((live.backups().of(&view.id)?, view)));
-        let mut all: Vec<(ClusterView, BackupHealth)> = known.map(|(health, view)| (view, health)).collect();
-        crate::order::sort_by_key(&mut all, |(_, health)| !health.alarms());
-        all.iter().map(|(view, health)| row(view, health, now)).collect::<Vec<_>>()
+        crate::sorting::sort_by_key(&mut clusters, |view| view.name.clone());
+        let with_health = clusters.into_iter().filter_map(|view| Some((live.backups().get(&view.id)?, view)));
+        let mut entries: Vec<(ClusterView, BackupHealth)> = with_health.map(|(health, view)| (view, health)).collect();
+        crate::sorting::sort_by_key(&mut entries, |(_, health)| !health.needs_attention());
+        entries.iter().map(|(view, health)| row(view, health, now)).collect::<Vec<_>>()
     });
-    let none = memo(move || rows.with(Vec::is_empty));
+    let is_empty = memo(move || rows.with(Vec::is_empty));
     let table = move || {
-        if none.get() {
+        if is_empty.get() {
             empty_state("No clusters yet", "Install or adopt a cluster to manage its backups here.", ().into_any())
         } else {
             view! { <DataTable caption="Backup status by cluster" columns=&COLUMNS rows=rows/> }.into_any()
@@ -156,8 +156,9 @@ fn standings() -> AnyView {
 
 fn row(view: &ClusterView, health: &BackupHealth, now: Timestamp) -> Row {
     // There is always something to say: that there is a good one, or that there is none.
-    let state = standing::words(health, now).into_iter().next();
-    let ago = |at: Option<Timestamp>, none: &str| at.map_or_else(|| Cell::Muted(none.to_owned()), Cell::Ago);
+    let state = status::status_messages(health, now).into_iter().next();
+    let ago =
+        |at: Option<Timestamp>, placeholder: &str| at.map_or_else(|| Cell::Muted(placeholder.to_owned()), Cell::Ago);
     Row {
         key: view.id.to_string(),
         cells: vec![
@@ -171,8 +172,8 @@ fn row(view: &ClusterView, health: &BackupHealth, now: Timestamp) -> Row {
 }
 
 /// Sentences, each with its weight.
-fn words(said: &[(Tone, String)]) -> AnyView {
-    let lines = said.iter().map(|(tone, text)| view! { <li>{badge(*tone, text.clone())}</li> }.boxed());
+fn status_list(messages: &[(Tone, String)]) -> AnyView {
+    let lines = messages.iter().map(|(tone, text)| view! { <li>{badge(*tone, text.clone())}</li> }.boxed());
     view! { <ul class="backup-words">{lines.collect_view()}</ul> }.boxed()
 }
 
@@ -182,7 +183,7 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn a_cluster_stands_as_its_worst_news() {
+    fn row_shows_the_most_severe_backup_status() {
         let health = BackupHealth { problem: "the disk is full".into(), ..BackupHealth::default() };
         let row = row(&sample::view("demo", 3, 3), &health, Timestamp(0));
         assert_eq!(row.cells.len(), COLUMNS.len());

@@ -4,18 +4,18 @@
 mod actions;
 mod backups;
 mod capabilities;
-mod change;
 mod config;
 mod connection;
 mod findings;
 mod logs;
 mod maintenance;
+mod member_actions;
 mod members;
 mod metrics;
 mod notes;
 mod patroni;
 mod security;
-mod two_persons;
+mod two_person_rule;
 
 pub(crate) use backups::Backups;
 pub(crate) use config::Config;
@@ -27,24 +27,27 @@ pub(crate) use security::Security;
 use crate::{
     clock::Clock,
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
+        confirm::ConfirmDialog,
         facts::fact_list,
         field::Field,
         host_tasks::host_tasks,
         icon::Icon,
         load::load,
         problem::problem_page,
-        sure::Sure,
         table::{Cell, Column, DataTable},
         task::Task,
         timeline::{Timeline, merge},
         toast::Toasts,
     },
-    data::{Boxed, Data, memo},
+    data::{Boxed, PageData, memo},
     kinds,
-    live::{ClusterSignal, Link, Live, stale_since},
+    live::{ClusterSignal, Live, StreamState, stale_since},
     navigate::Navigator,
-    pages::{approvals::waiting, backups::standing, fleet, no_such, operations::operation_rows, path_id, tab_title},
+    pages::{
+        approvals::pending_panel, backups::status, fleet, not_found_error, operations::operation_rows, path_id,
+        tab_title,
+    },
     routes, rpc,
     rpc::clusters::ClusterPage,
     session::Session,
@@ -52,7 +55,7 @@ use crate::{
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     Action, ClusterId, HostId, MemberId,
-    cluster::{ClusterEvent, ClusterView, HealthReason, Reach, Scheme},
+    cluster::{ClusterEvent, ClusterView, ConnectionMode, HealthReason, Scheme},
     findings::FindingCode,
     host_task::HostTask,
     live::LiveMessage,
@@ -60,17 +63,17 @@ use quorate_domain::{
 };
 
 /// Events kept on the page.
-const EVENTS_KEPT: usize = 200;
+const MAX_EVENTS: usize = 200;
 
 /// The toast after a cluster is removed from the console.
-const REMOVED: &str = "Cluster removed from the console. Its members were not changed.";
+const REMOVED_MESSAGE: &str = "Cluster removed from the console. Its members were not changed.";
 
 /// The overview.
 #[component]
 pub(crate) fn Overview() -> AnyView {
     let id = path_id();
-    let data = Data::keyed(id, |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| no_such("cluster"))?;
+    let data = PageData::keyed(id, |id| async move {
+        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
         rpc::clusters::cluster(id).await
     });
     load(data, overview)
@@ -80,18 +83,18 @@ pub(crate) fn Overview() -> AnyView {
 #[component]
 pub(crate) fn Operations() -> AnyView {
     let id = path_id();
-    let data = Data::keyed(id, |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| no_such("cluster"))?;
+    let data = PageData::keyed(id, |id| async move {
+        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
         let page = rpc::clusters::cluster(id.clone()).await?;
         let requests = rpc::approvals::approvals(Some(id.clone())).await?;
         Ok((page, requests, rpc::operations::operations(Some(id)).await?))
     });
     load(data, |(page, requests, operations)| {
         let id = page.view.id.clone();
-        let Some(view) = seeded(page) else { return gone() };
+        let Some(view) = seed_cluster(page) else { return cluster_not_found() };
         view! {
-            {head(view)}
-            {waiting(requests, Some(id.clone()))}
+            {cluster_header(view)}
+            {pending_panel(requests, Some(id.clone()))}
             {operation_rows(operations, Some(id))}
         }
         .boxed()
@@ -99,14 +102,14 @@ pub(crate) fn Operations() -> AnyView {
 }
 
 /// A page that shows `content` of a cluster below its head.
-fn below_head(content: fn(ClusterSignal) -> AnyView) -> AnyView {
-    let data = Data::keyed(path_id(), |id| async move {
-        rpc::clusters::cluster(id.parse().map_err(|_| no_such("cluster"))?).await
+fn tab_page(content: fn(ClusterSignal) -> AnyView) -> AnyView {
+    let data = PageData::keyed(path_id(), |id| async move {
+        rpc::clusters::cluster(id.parse().map_err(|_| not_found_error("cluster"))?).await
     });
     load(data, move |page| {
-        let Some(view) = seeded(page) else { return gone() };
+        let Some(view) = seed_cluster(page) else { return cluster_not_found() };
         view! {
-            {head(view.clone())}
+            {cluster_header(view.clone())}
             {content(view)}
         }
         .boxed()
@@ -114,7 +117,7 @@ fn below_head(content: fn(ClusterSignal) -> AnyView) -> AnyView {
 }
 
 /// The live signal of a cluster that a page was rendered with; how its backups stand is known from then on, too.
-pub(super) fn seeded(page: ClusterPage) -> Option<ClusterSignal> {
+pub(super) fn seed_cluster(page: ClusterPage) -> Option<ClusterSignal> {
     let live = Live::get();
     let id = page.view.id.clone();
     capabilities::Capabilities::provide(&id, page.capabilities);
@@ -125,86 +128,86 @@ pub(super) fn seeded(page: ClusterPage) -> Option<ClusterSignal> {
 }
 
 /// Instead of a cluster that nobody knows.
-pub(super) fn gone() -> AnyView {
-    problem_page(&no_such("cluster").0)
+pub(super) fn cluster_not_found() -> AnyView {
+    problem_page(&not_found_error("cluster").0)
 }
 
 fn overview(page: ClusterPage) -> AnyView {
     let id = page.view.id.clone();
     let (events, tasks) = (RwSignal::new(page.events.clone()), RwSignal::new(page.tasks.clone()));
-    let Some(view) = seeded(page) else { return gone() };
-    let wanted = id.clone();
-    let again = reread_tasks(id.clone(), tasks);
-    let reloaded = id.clone();
+    let Some(view) = seed_cluster(page) else { return cluster_not_found() };
+    let cluster_id = id.clone();
+    let reload_tasks = reload_tasks_callback(id.clone(), tasks);
+    let reload_id = id.clone();
     let reload = move || {
-        missed(events, reloaded.clone());
-        again.try_run(());
+        load_missed_events(events, reload_id.clone());
+        reload_tasks.try_run(());
     };
     Live::get().keep_current(reload, move |message| match message {
-        LiveMessage::ClusterEvent { event } if event.cluster == wanted => {
-            events.update(|events| merge(events, event, EVENTS_KEPT));
+        LiveMessage::ClusterEvent { event } if event.cluster == cluster_id => {
+            events.update(|events| merge(events, event, MAX_EVENTS));
         }
         // A task changes with its host; a new one comes with the operation that left it.
-        LiveMessage::HostChanged { host } if is_of(tasks, &host) => {
-            again.try_run(());
+        LiveMessage::HostChanged { host } if has_task_on(tasks, &host) => {
+            reload_tasks.try_run(());
         }
         LiveMessage::Operation { summary, .. }
-            if summary.cluster.as_ref() == Some(&wanted) && !summary.state.active() =>
+            if summary.cluster.as_ref() == Some(&cluster_id) && !summary.state.is_active() =>
         {
-            again.try_run(());
+            reload_tasks.try_run(());
         }
         _ => {}
     });
     let session = Session::get();
-    let may = |action| session.may_in(Some(&id), action);
-    let (guarded, dangerous) = (may(Action::RunGuarded), may(Action::RunDangerous));
+    let may = |action| session.can_in(Some(&id), action);
+    let (can_run_guarded, can_run_dangerous) = (may(Action::RunGuarded), may(Action::RunDangerous));
     let rows = {
         let view = view.clone();
-        memo(move || view.with(|view| members::rows(view, guarded, dangerous)))
+        memo(move || view.with(|view| members::rows(view, can_run_guarded, can_run_dangerous)))
     };
-    let chosen = RwSignal::new(None);
+    let selected_member = RwSignal::new(None);
     let (navigator, cluster) = (Navigator::get(), id.clone());
-    let change = Callback::new(move |(member, action): (String, &'static str)| {
+    let on_action = Callback::new(move |(member, action): (String, &'static str)| {
         if action != members::REMOVE {
-            chosen.set(Some(member));
+            selected_member.set(Some(member));
         } else if let Ok(member) = member.parse::<MemberId>() {
             navigator.go(kinds::path(&cluster, OperationKind::RemoveMember, Some(member)));
         }
     });
-    let columns: &'static [Column] = if guarded { &members::WITH_CHANGE } else { &members::COLUMNS };
-    let buttons = dangerous.then(|| actions::member_buttons(view.clone()));
-    let ready_hosts = dangerous.then(|| actions::ready_hosts(view.clone()));
+    let columns: &'static [Column] = if can_run_guarded { &members::COLUMNS_WITH_ACTIONS } else { &members::COLUMNS };
+    let buttons = can_run_dangerous.then(|| actions::member_buttons(view.clone()));
+    let ready_hosts = can_run_dangerous.then(|| actions::ready_hosts(view.clone()));
     // The findings show the hosts that are not fenced.
-    let cleanups = memo(move || tasks.get().into_iter().filter(|task| !task.rescued).collect::<Vec<_>>());
-    let http = {
+    let cleanups = memo(move || tasks.get().into_iter().filter(|task| !task.fences_member).collect::<Vec<_>>());
+    let is_plain_http = {
         let view = view.clone();
         memo(move || view.with(|v| v.scheme == Scheme::Http))
     };
     view! {
-        {head(view.clone())}
+        {cluster_header(view.clone())}
         {findings::panel(view.clone(), tasks)}
-        {host_tasks(cleanups, again)}
+        {host_tasks(cleanups, reload_tasks)}
         <section class="panel" aria-label="Members">
             <div class="panel-head">
                 <h2>"Members"</h2>
                 <div class="page-actions">{buttons}</div>
             </div>
-            <DataTable caption="Members" columns=columns rows=rows on_action=change/>
+            <DataTable caption="Members" columns=columns rows=rows on_action=on_action/>
             {ready_hosts}
         </section>
-        {change::dialog(view.clone(), chosen)}
+        {member_actions::dialog(view.clone(), selected_member)}
         {capabilities::panel(view.clone())}
         {patroni::panel(id.clone())}
         <div class="columns">
             <section class="panel" aria-label="Timeline">
                 <h2>"Timeline"</h2>
                 <Timeline events=events/>
-                <Older events=events id=id.clone()/>
+                <LoadOlderEvents events=events id=id.clone()/>
             </section>
             <section class="panel" aria-label="About">
                 <h2>"About"</h2>
                 {about(view)}
-                {move || http.get().then(http_note)}
+                {move || is_plain_http.get().then(http_note)}
             </section>
         </div>
     }
@@ -212,12 +215,12 @@ fn overview(page: ClusterPage) -> AnyView {
 }
 
 /// Whether something is left to be done on `host`.
-fn is_of(tasks: RwSignal<Vec<HostTask>>, host: &HostId) -> bool {
+fn has_task_on(tasks: RwSignal<Vec<HostTask>>, host: &HostId) -> bool {
     tasks.try_with_untracked(|tasks| tasks.iter().any(|task| task.host == *host)) == Some(true)
 }
 
 /// Reads again what is left to be done on hosts.
-fn reread_tasks(id: ClusterId, tasks: RwSignal<Vec<HostTask>>) -> Callback<()> {
+fn reload_tasks_callback(id: ClusterId, tasks: RwSignal<Vec<HostTask>>) -> Callback<()> {
     Callback::new(move |()| {
         let id = id.clone();
         spawn_local(async move {
@@ -229,10 +232,10 @@ fn reread_tasks(id: ClusterId, tasks: RwSignal<Vec<HostTask>>) -> Callback<()> {
 }
 
 /// Reads the newest events again: some may have come while there was no stream.
-fn missed(events: RwSignal<Vec<ClusterEvent>>, id: ClusterId) {
+fn load_missed_events(events: RwSignal<Vec<ClusterEvent>>, id: ClusterId) {
     spawn_local(async move {
         if let Ok(newest) = rpc::clusters::cluster_events(id, None).await {
-            let _ = events.try_update(|all| newest.into_iter().for_each(|event| merge(all, event, EVENTS_KEPT)));
+            let _ = events.try_update(|events| newest.into_iter().for_each(|event| merge(events, event, MAX_EVENTS)));
         }
     });
 }
@@ -249,7 +252,7 @@ fn http_note() -> AnyView {
 }
 
 /// Name, health in words, the few facts that come first, and the tabs.
-pub(super) fn head(view: ClusterSignal) -> AnyView {
+pub(super) fn cluster_header(view: ClusterSignal) -> AnyView {
     let live = Live::get();
     let clock = Clock::get();
     let id = view.with_untracked(|v| v.id.clone());
@@ -259,33 +262,34 @@ pub(super) fn head(view: ClusterSignal) -> AnyView {
     let name = view.clone();
     let operation = view.clone();
     let facts = view.clone();
-    let noted = view.clone();
-    let asked = view.clone();
+    let notes_view = view.clone();
+    let approval_view = view.clone();
     let health = memo(move || {
-        let off = live.link() == Link::Off;
+        let stream_off = live.state() == StreamState::Off;
         view.with(|v| {
             let now = clock.now();
-            fleet::health_cell(v, if off { None } else { stale_since(v.taken_at, now, v.tick_millis) }, now)
+            fleet::health_cell(v, if stream_off { None } else { stale_since(v.taken_at, now, v.tick_millis) }, now)
         })
     });
     let backups = {
         let id = id.clone();
-        memo(move || live.backups().of(&id))
+        memo(move || live.backups().get(&id))
     };
     let facts = memo(move || {
-        let backups = backups.with(|b| b.as_ref().map(|b| format!(" · {}", standing::fact(b, clock.now()))));
+        let backups = backups.with(|b| b.as_ref().map(|b| format!(" · {}", status::summary(b, clock.now()))));
         format!("{}{}", facts.with(header_facts), backups.unwrap_or_default())
     });
-    let found = findings::Findings::get();
-    let operation =
-        memo(move || operation.with(|v| v.operation.clone()).filter(|_| !found.has(FindingCode::OperationPaused)));
+    let cluster_findings = findings::Findings::get();
+    let operation = memo(move || {
+        operation.with(|v| v.operation.clone()).filter(|_| !cluster_findings.has(FindingCode::OperationPaused))
+    });
     let path = leptos_router::hooks::use_location().pathname;
     let tab = move |href: String, label: &'static str| {
-        let this = href.clone();
-        let here = move || path.with(|path| *path == this).then_some("page");
-        view! { <li><a class="tab" href=href aria-current=here>{label}</a></li> }.boxed()
+        let tab_path = href.clone();
+        let aria_current = move || path.with(|path| *path == tab_path).then_some("page");
+        view! { <li><a class="tab" href=href aria-current=aria_current>{label}</a></li> }.boxed()
     };
-    let may = |action| Session::get().may_in(Some(&id), action);
+    let may = |action| Session::get().can_in(Some(&id), action);
     view! {
         {tab_title(move || title.with(|v| v.name.clone()))}
         <header class="page-head cluster-head">
@@ -294,9 +298,9 @@ pub(super) fn head(view: ClusterSignal) -> AnyView {
             <p class="cluster-facts">{move || facts.get()}</p>
             {menu}
         </header>
-        {notes::labels(noted.clone())}
-        {notes::banner(noted)}
-        {two_persons::note(asked)}
+        {notes::labels(notes_view.clone())}
+        {notes::banner(notes_view)}
+        {two_person_rule::note(approval_view)}
         {move || operation.get().map(|id| view! {
             <a class="note tone-busy" href=routes::operation(&id)>{Icon::Busy.view()}<span>"An operation is in progress on this cluster"</span></a>
         })}
@@ -324,7 +328,7 @@ fn leave_when_removed(id: ClusterId) {
         || {},
         move |message| match message {
             LiveMessage::ClusterGone { cluster } if cluster == id => {
-                toasts.say(REMOVED);
+                toasts.show(REMOVED_MESSAGE);
                 navigator.go(routes::FLEET);
             }
             _ => {}
@@ -344,8 +348,9 @@ fn header_facts(view: &ClusterView) -> String {
     if let Some(revision) = fleet::revision(view) {
         facts.push(format!("rev {}", crate::format::count(revision)));
     }
-    let said = matches!(view.health_reason(), HealthReason::Healthy | HealthReason::VoterDown | HealthReason::Unfenced);
-    if view.tolerance.has_quorum() && !said {
+    let shown_in_health =
+        matches!(view.health_reason(), HealthReason::Healthy | HealthReason::VoterDown | HealthReason::Unfenced);
+    if view.tolerance.has_quorum() && !shown_in_health {
         facts.push(match view.tolerance.can_lose() {
             0 => "can lose no more members".to_owned(),
             n => format!("can lose {n} more"),
@@ -362,15 +367,15 @@ fn about(view: ClusterSignal) -> AnyView {
                 (
                     "Connection",
                     Cell::Text(match v.reach {
-                        Reach::Direct => "direct".into(),
-                        Reach::Ssh => "SSH tunnel".into(),
+                        ConnectionMode::Direct => "direct".into(),
+                        ConnectionMode::Ssh => "SSH tunnel".into(),
                     }),
                 ),
                 ("Scheme", Cell::Text(v.scheme.as_str().into())),
                 ("Quota", v.quota.map_or(Cell::Empty, |q| Cell::Text(crate::format::bytes(q.0)))),
                 ("Alarms", Cell::Text(if v.alarms.is_empty() { "none".into() } else { v.alarms.join(", ") })),
-                ("Poll interval", Cell::Text(tick_words(v.tick_millis))),
-                ("Two-person rule", Cell::Text(if v.notes.two_persons { "on" } else { "off" }.into())),
+                ("Poll interval", Cell::Text(poll_interval_text(v.tick_millis))),
+                ("Two-person rule", Cell::Text(if v.notes.two_person_rule { "on" } else { "off" }.into())),
                 ("ID in console", Cell::Id(v.id.to_string())),
             ]
         })
@@ -378,65 +383,65 @@ fn about(view: ClusterSignal) -> AnyView {
     view! { {move || fact_list(facts.get())} }.into_any()
 }
 
-fn tick_words(millis: u32) -> String {
+fn poll_interval_text(millis: u32) -> String {
     if millis < 1000 { format!("{millis} ms") } else { crate::format::duration(millis.into()) }
 }
 
 #[component]
-fn Older(events: RwSignal<Vec<ClusterEvent>>, id: ClusterId) -> AnyView {
+fn LoadOlderEvents(events: RwSignal<Vec<ClusterEvent>>, id: ClusterId) -> AnyView {
     let task = Task::new();
-    let more = Callback::new(move |()| {
+    let load_older = Callback::new(move |()| {
         let id = id.clone();
         task.run(move || {
             let id = id.clone();
             async move {
                 let before = events.with_untracked(|e| e.last().map(|e| e.seq));
                 let older = rpc::clusters::cluster_events(id, before).await?;
-                events.update(|all| older.into_iter().for_each(|event| merge(all, event, EVENTS_KEPT)));
+                events.update(|events| older.into_iter().for_each(|event| merge(events, event, MAX_EVENTS)));
                 Ok(())
             }
         });
     });
-    let worth = move || events.with(|e| e.len() >= 50 && e.len() < EVENTS_KEPT);
-    view! { {move || worth().then(|| view! { <Button label="Load older events" look=Look::Bare busy=task.busy on_press=more/> })} }
+    let can_load_more = move || events.with(|e| e.len() >= 50 && e.len() < MAX_EVENTS);
+    view! { {move || can_load_more().then(|| view! { <Button label="Load older events" variant=ButtonVariant::Bare busy=task.busy on_press=load_older/> })} }
         .into_any()
 }
 
 #[component]
-fn Forget(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
-    let typed = RwSignal::new(String::new());
+fn RemoveClusterDialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
+    let typed_name = RwSignal::new(String::new());
     let task = Task::new();
     let toasts = Toasts::get();
     let live = Live::get();
     let navigator = Navigator::get();
     let (id, name) = view.with_untracked(|v| (v.id.clone(), v.name.clone()));
-    let wrong = {
+    let name_mismatch = {
         let name = name.clone();
-        Signal::derive(move || typed.with(|t| t.trim() != name))
+        Signal::derive(move || typed_name.with(|t| t.trim() != name))
     };
-    let forget = Callback::new(move |()| {
+    let remove = Callback::new(move |()| {
         let id = id.clone();
         task.run(move || {
             let id = id.clone();
             async move {
                 rpc::clusters::forget_cluster(id).await?;
                 // The stream says so as well, here and in every other tab.
-                if live.quiet() {
-                    toasts.say(REMOVED);
+                if live.is_offline() {
+                    toasts.show(REMOVED_MESSAGE);
                     navigator.go(routes::FLEET);
                 }
                 Ok(())
             }
         });
     });
-    let shown = name.clone();
+    let display_name = name.clone();
     view! {
-        <Sure open=open title=format!("Remove {name} from the console?") yes="Remove from console" task=task disabled=wrong on_yes=forget>
+        <ConfirmDialog open=open title=format!("Remove {name} from the console?") confirm_label="Remove from console" task=task disabled=name_mismatch on_confirm=remove>
             <p>"The console stops monitoring this cluster and deletes its key access rules. Hosts, members and \
              data are not changed."</p>
-            <p>"To confirm, type "<strong>{shown.clone()}</strong>"."</p>
-            <Field label="Name" name="forget_name" value=typed/>
-        </Sure>
+            <p>"To confirm, type "<strong>{display_name.clone()}</strong>"."</p>
+            <Field label="Name" name="forget_name" value=typed_name/>
+        </ConfirmDialog>
     }
     .boxed()
 }
@@ -447,11 +452,11 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn the_header_says_who_leads_and_what_can_be_lost_unless_the_health_does() {
+    fn header_shows_the_leader_and_fault_tolerance() {
         assert_eq!(header_facts(&sample::view("demo", 3, 3)), "leader lab1 · etcd 3.5.16 · rev 19\u{202f}204");
-        let full = |healthy| ClusterView { alarms: vec!["NOSPACE".into()], ..sample::view("demo", 3, healthy) };
-        assert!(header_facts(&full(3)).ends_with(" · can lose 1 more"));
-        assert!(header_facts(&full(2)).ends_with(" · can lose no more members"));
+        let out_of_space = |healthy| ClusterView { alarms: vec!["NOSPACE".into()], ..sample::view("demo", 3, healthy) };
+        assert!(header_facts(&out_of_space(3)).ends_with(" · can lose 1 more"));
+        assert!(header_facts(&out_of_space(2)).ends_with(" · can lose no more members"));
         assert!(header_facts(&sample::view("demo", 3, 1)).starts_with("no leader"));
     }
 }

@@ -10,19 +10,19 @@ pub(crate) use paging::select_page;
 pub(crate) use rows::{health_cell, revision, versions};
 
 use crate::{
-    clock::{Clock, pause},
+    clock::{Clock, sleep},
     components::{
-        button::{Look, link_button},
+        button::{ButtonVariant, link_button},
         empty::empty_state,
         findings::fleet_panel,
         load::load,
-        search::of_query,
+        search::query_param_signal,
         table::{DataTable, Sort},
     },
-    data::{Boxed, Data, memo},
+    data::{Boxed, PageData, memo},
     format,
-    live::{Link, Live, stale_since},
-    pages::{backups::standing, page_head},
+    live::{Live, StreamState, stale_since},
+    pages::{backups::status, page_head},
     routes,
     rpc::{
         self,
@@ -38,7 +38,7 @@ use std::time::Duration;
 /// After an event, the list is reloaded at most this often.
 const RELOAD_TICK: Duration = Duration::from_secs(1);
 /// Without events it is reloaded after this many ticks, because labels and sizes change silently.
-const QUIET_TICKS: u32 = 10;
+const IDLE_RELOAD_TICKS: u32 = 10;
 
 /// The clusters on the page, and its place in the list.
 #[derive(Clone, Debug, PartialEq)]
@@ -53,7 +53,7 @@ struct Listing {
 #[component]
 pub(crate) fn Fleet() -> AnyView {
     let query = use_query_map();
-    let data = Data::new(move || {
+    let data = PageData::new(move || {
         let (filter, page) =
             query.with_untracked(|query| (query.get("q").unwrap_or_default(), page_number(query.get_str("page"))));
         async move {
@@ -61,12 +61,12 @@ pub(crate) fn Fleet() -> AnyView {
             Ok((page, rpc::fleet::saved_filters().await?, rpc::findings::fleet_findings().await?))
         }
     });
-    let install = Session::get().may(Action::RunDangerous);
+    let can_install = Session::get().can(Action::RunDangerous);
     let actions = move || {
-        install.then(|| {
+        can_install.then(|| {
             [
-                link_button(Look::Plain, routes::ADOPT, "Adopt"),
-                link_button(Look::Primary, routes::INSTALL, "Install a cluster"),
+                link_button(ButtonVariant::Plain, routes::ADOPT, "Adopt"),
+                link_button(ButtonVariant::Primary, routes::INSTALL, "Install a cluster"),
             ]
             .collect_view()
         })
@@ -83,7 +83,7 @@ fn page_number(text: Option<&str>) -> usize {
 }
 
 /// Passes the page's clusters to the tab's store.
-fn seeded(live: Live, page: FleetPage) -> Listing {
+fn seed_listing(live: Live, page: FleetPage) -> Listing {
     let ids: Vec<ClusterId> = page.views.iter().map(|view| view.id.clone()).collect();
     live.seed(page.views, ids.len() == page.total);
     live.backups().seed(page.backups);
@@ -91,32 +91,32 @@ fn seeded(live: Live, page: FleetPage) -> Listing {
 }
 
 fn list(page: FleetPage, filters: Vec<SavedFilter>) -> AnyView {
-    let (live, clock, wanted) = (Live::get(), Clock::get(), of_query("q"));
-    let (listing, sort) = (RwSignal::new(seeded(live, page)), RwSignal::new(None));
-    keep_current(listing, wanted, sort);
+    let (live, clock, filter_text) = (Live::get(), Clock::get(), query_param_signal("q"));
+    let (listing, sort) = (RwSignal::new(seed_listing(live, page)), RwSignal::new(None));
+    keep_current(listing, filter_text, sort);
     let rows = memo(move || {
-        let (now, off) = (clock.now(), live.link() == Link::Off);
+        let (now, stream_off) = (clock.now(), live.state() == StreamState::Off);
         let row = |id: &ClusterId| {
-            let backup = standing::cell(live.backups().of(id).as_ref(), now);
+            let backup = status::cell(live.backups().get(id).as_ref(), now);
             Some(live.cluster(id)?.with(|view| {
-                let stale = if off { None } else { stale_since(view.taken_at, now, view.tick_millis) };
+                let stale = if stream_off { None } else { stale_since(view.taken_at, now, view.tick_millis) };
                 rows::row(view, stale, now, backup)
             }))
         };
         listing.with(|listing| listing.ids.iter().filter_map(row).collect::<Vec<_>>())
     });
-    let none = memo(move || listing.with(|listing| listing.total == 0));
+    let is_empty = memo(move || listing.with(|listing| listing.total == 0));
     let status = memo(move || listing.with(Listing::status));
-    let link = move |label: &'static str, to: fn(&Listing) -> Option<usize>| {
-        let href = memo(move || Some(filter::place(wanted.get().trim(), listing.with(to)?)));
-        view! { {move || href.get().map(|href| link_button(Look::Plain, href, label))} }.into_any()
+    let link = move |label: &'static str, target_page: fn(&Listing) -> Option<usize>| {
+        let href = memo(move || Some(filter::page_url(filter_text.get().trim(), listing.with(target_page)?)));
+        view! { {move || href.get().map(|href| link_button(ButtonVariant::Plain, href, label))} }.into_any()
     };
     view! {
-        {move || if none.get() {
-            nothing_yet()
+        {move || if is_empty.get() {
+            no_clusters()
         } else {
             view! {
-                {filter::bar(wanted, filters.clone())}
+                {filter::bar(filter_text, filters.clone())}
                 <DataTable caption="Clusters" columns=&rows::COLUMNS rows=rows sort=sort/>
                 <div class="pager">
                     <p class="muted" role="status">{move || status.get()}</p>
@@ -130,42 +130,43 @@ fn list(page: FleetPage, filters: Vec<SavedFilter>) -> AnyView {
 }
 
 /// Reloads the listing when the user selects another one, and when clusters may have moved in the list.
-fn keep_current(listing: RwSignal<Listing>, wanted: RwSignal<String>, sort: RwSignal<Sort>) {
+fn keep_current(listing: RwSignal<Listing>, filter_text: RwSignal<String>, sort: RwSignal<Sort>) {
     let (live, query) = (Live::get(), use_query_map());
     // A filter that is being typed starts on the first page.
     let page = memo(move || {
         query.with(|query| {
-            page_number(query.get_str("page").filter(|_| query.get_str("q").unwrap_or_default() == wanted.get()))
+            page_number(query.get_str("page").filter(|_| query.get_str("q").unwrap_or_default() == filter_text.get()))
         })
     });
-    let selection = move || Some((wanted.try_get_untracked()?, sort.try_get_untracked()?, page.try_get_untracked()?));
+    let selection =
+        move || Some((filter_text.try_get_untracked()?, sort.try_get_untracked()?, page.try_get_untracked()?));
     let reload = move || async move {
-        let Some(asked) = selection() else { return };
-        let answer = rpc::fleet::list_clusters(asked.0.clone(), asked.1, asked.2).await;
-        if let Some(page) = answer.ok().filter(|_| selection() == Some(asked)) {
-            listing.set(seeded(live, page));
+        let Some(requested) = selection() else { return };
+        let response = rpc::fleet::list_clusters(requested.0.clone(), requested.1, requested.2).await;
+        if let Some(page) = response.ok().filter(|_| selection() == Some(requested)) {
+            listing.set(seed_listing(live, page));
         }
     };
     let age = StoredValue::new(0);
-    let outdated = move || age.set_value(QUIET_TICKS);
-    live.keep_current(outdated, move |message| {
+    let mark_outdated = move || age.set_value(IDLE_RELOAD_TICKS);
+    live.keep_current(mark_outdated, move |message| {
         if matches!(
             message,
             LiveMessage::ClusterEvent { .. } | LiveMessage::ClusterGone { .. } | LiveMessage::Operation { .. }
         ) {
-            outdated();
+            mark_outdated();
         }
     });
-    Effect::new(move |first: Option<()>| {
-        let _ = (wanted.get(), sort.get(), page.get());
-        if first.is_some() {
+    Effect::new(move |previous_run: Option<()>| {
+        let _ = (filter_text.get(), sort.get(), page.get());
+        if previous_run.is_some() {
             return spawn_local(reload());
         }
         spawn_local(async move {
             loop {
-                pause(RELOAD_TICK).await;
+                sleep(RELOAD_TICK).await;
                 let Some(ticks) = age.try_get_value() else { return };
-                let due = ticks >= QUIET_TICKS && live.try_quiet() == Some(false);
+                let due = ticks >= IDLE_RELOAD_TICKS && live.try_is_offline() == Some(false);
                 age.set_value(if due { 0 } else { ticks + 1 });
                 if due {
                     reload().await;
@@ -189,13 +190,13 @@ impl Listing {
     }
 }
 
-fn nothing_yet() -> AnyView {
+fn no_clusters() -> AnyView {
     let session = Session::get();
-    let action = if session.may(Action::ManageHosts) {
+    let action = if session.can(Action::ManageHosts) {
         view! {
             <div class="form-actions">
-                {link_button(Look::Primary, routes::INSTALL, "Install a cluster")}
-                {link_button(Look::Plain, routes::ADD_HOSTS, "Add hosts")}
+                {link_button(ButtonVariant::Primary, routes::INSTALL, "Install a cluster")}
+                {link_button(ButtonVariant::Plain, routes::ADD_HOSTS, "Add hosts")}
             </div>
         }
         .boxed()
@@ -210,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_status_counts_other_pages_and_hidden_clusters() {
+    fn status_counts_other_pages_and_hidden_clusters() {
         let status = |page, matching, total| {
             Listing { ids: vec![ClusterId::from_random([1; 10]); 2], page, matching, total }.status()
         };

@@ -3,16 +3,16 @@
 
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
+        confirm::ConfirmDialog,
         copy::CopyBox,
         field::{Field, TextArea},
         form::form,
         load::load,
-        sure::Sure,
         task::Task,
         toast::Toasts,
     },
-    data::{Boxed, Data},
+    data::{Boxed, PageData},
     format, rpc,
 };
 use leptos::prelude::*;
@@ -20,32 +20,32 @@ use quorate_domain::host_ca::{HostCa, NewHostCa};
 
 /// The authorities, and the form that adds one.
 pub(crate) fn sections() -> AnyView {
-    let cas = Data::new(rpc::hosts::host_cas);
-    let again = Callback::new(move |()| cas.refetch());
+    let cas = PageData::new(rpc::hosts::host_cas);
+    let on_change = Callback::new(move |()| cas.refetch());
     view! {
         <section class="panel" aria-label="Host certificate authorities">
             <h2>"Host certificate authorities"</h2>
-            {load(cas, move |cas| list(cas, again))}
+            {load(cas, move |cas| list(cas, on_change))}
         </section>
         <section class="panel panel-narrow" aria-label="Add a host certificate authority">
             <h2>"Add a host certificate authority"</h2>
-            {add_form(again)}
+            {add_form(on_change)}
         </section>
     }
     .boxed()
 }
 
-fn list(cas: Vec<HostCa>, again: Callback<()>) -> AnyView {
+fn list(cas: Vec<HostCa>, on_change: Callback<()>) -> AnyView {
     if cas.is_empty() {
         let text = "No host certificate authorities (CAs). Each host key is verified manually or with known_hosts \
          entries. Add an SSH CA to automatically trust the host certificates that it signs.";
         return view! { <p class="muted">{text}</p> }.boxed();
     }
-    cas.into_iter().map(|ca| card(ca, again)).collect_view().into_any()
+    cas.into_iter().map(|ca| card(ca, on_change)).collect_view().into_any()
 }
 
 /// What removing an authority does to hosts.
-fn warning(hosts: &[String]) -> String {
+fn removal_warning(hosts: &[String]) -> String {
     match hosts.len() {
         0 => "No host is trusted through this CA. No hosts are changed.".into(),
         n => format!(
@@ -58,7 +58,7 @@ fn warning(hosts: &[String]) -> String {
     }
 }
 
-fn card(ca: HostCa, again: Callback<()>) -> AnyView {
+fn card(ca: HostCa, on_change: Callback<()>) -> AnyView {
     let (task, open, toasts) = (Task::new(), RwSignal::new(false), Toasts::get());
     let id = ca.id.clone();
     let remove = Callback::new(move |()| {
@@ -67,54 +67,54 @@ fn card(ca: HostCa, again: Callback<()>) -> AnyView {
             let id = id.clone();
             async move {
                 rpc::hosts::remove_host_ca(id).await?;
-                toasts.say("Host CA removed");
+                toasts.show("Host CA removed");
                 open.set(false);
-                again.try_run(());
+                on_change.try_run(());
                 Ok(())
             }
         });
     });
-    let used = match ca.hosts.as_slice() {
+    let usage = match ca.hosts.as_slice() {
         [] => "not used by any host".to_owned(),
         hosts => format!("used by {}", hosts.join(", ")),
     };
     let (label, title) = (format!("Remove {}…", ca.name), format!("Remove host CA {}?", ca.name));
-    let said = warning(&ca.hosts);
+    let warning_text = removal_warning(&ca.hosts);
     view! {
         <h3>{ca.name}</h3>
-        <p class="muted">"Valid for "<code>{ca.patterns}</code>" · "{used}</p>
-        <CopyBox text=ca.key.line what="Key"/>
+        <p class="muted">"Valid for "<code>{ca.patterns}</code>" · "{usage}</p>
+        <CopyBox text=ca.key.line label="Key"/>
         <p class="muted">"Fingerprint "<code>{ca.key.fingerprint}</code></p>
-        <div class="form-actions"><Button label=label look=Look::Bare on_press=Callback::new(move |()| open.set(true))/></div>
-        <Sure open=open title=title yes="Remove" task=task on_yes=remove><p>{said.clone()}</p></Sure>
+        <div class="form-actions"><Button label=label variant=ButtonVariant::Bare on_press=Callback::new(move |()| open.set(true))/></div>
+        <ConfirmDialog open=open title=title confirm_label="Remove" task=task on_confirm=remove><p>{warning_text.clone()}</p></ConfirmDialog>
     }
     .boxed()
 }
 
-fn add_form(again: Callback<()>) -> AnyView {
+fn add_form(on_change: Callback<()>) -> AnyView {
     let empty = || RwSignal::new(String::new());
     let (name, patterns, key) = (empty(), empty(), empty());
     let (task, toasts) = (Task::new(), Toasts::get());
-    let send = Callback::new(move |()| {
+    let submit = Callback::new(move |()| {
         task.run(move || async move {
-            let [name_now, patterns_now, key_now] = [name, patterns, key].map(|field| field.get_untracked());
-            let new = NewHostCa { name: name_now, patterns: patterns_now, public_key: key_now };
-            rpc::hosts::add_host_ca(new).await?;
+            let [name_value, patterns_value, key_value] = [name, patterns, key].map(|field| field.get_untracked());
+            let request = NewHostCa { name: name_value, patterns: patterns_value, public_key: key_value };
+            rpc::hosts::add_host_ca(request).await?;
             for field in [name, patterns, key] {
                 field.set(String::new());
             }
-            toasts.say("Host CA added. Checking the certificates of untrusted hosts.");
-            again.try_run(());
+            toasts.show("Host CA added. Checking the certificates of untrusted hosts.");
+            on_change.try_run(());
             Ok(())
         });
     });
     let fields = view! {
-        <Field label="Name" name="ca_name" value=name error=task.field("name")/>
-        <Field label="Host patterns" name="patterns" mono=true value=patterns error=task.field("patterns") placeholder="*.db.example,10.0.*" hint="Comma-separated host addresses, as registered in the console. * is a wildcard."/>
-        <TextArea label="Public key" name="public_key" value=key error=task.field("public_key") rows=3 hint="Contents of the CA's .pub file: ssh-ed25519 AAAA…"/>
+        <Field label="Name" name="ca_name" value=name error=task.field_error("name")/>
+        <Field label="Host patterns" name="patterns" mono=true value=patterns error=task.field_error("patterns") placeholder="*.db.example,10.0.*" hint="Comma-separated host addresses, as registered in the console. * is a wildcard."/>
+        <TextArea label="Public key" name="public_key" value=key error=task.field_error("public_key") rows=3 hint="Contents of the CA's .pub file: ssh-ed25519 AAAA…"/>
     };
-    let button = view! { <Button label="Add host CA" look=Look::Primary submit=true busy=task.busy/> };
-    form(task, send, fields.into_any(), button.into_any())
+    let button = view! { <Button label="Add host CA" variant=ButtonVariant::Primary submit=true busy=task.busy/> };
+    form(task, submit, fields.into_any(), button.into_any())
 }
 
 #[cfg(test)]
@@ -122,15 +122,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_becomes_of_hosts_is_said_before() {
-        let said = |names: &[&str]| warning(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
-        assert!(said(&[]).starts_with("No host"));
+    fn removal_warning_names_the_affected_hosts() {
+        let warning_for =
+            |names: &[&str]| removal_warning(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
+        assert!(warning_for(&[]).starts_with("No host"));
         assert!(
-            said(&["a"])
+            warning_for(&["a"])
                 .starts_with("1 host is trusted through this CA: a. The console sends nothing to this host until")
         );
         assert!(
-            said(&["a", "b"]).starts_with(
+            warning_for(&["a", "b"]).starts_with(
                 "2 hosts are trusted through this CA: a, b. The console sends nothing to these hosts until"
             )
         );

@@ -3,7 +3,7 @@
 
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         dialog::Dialog,
         field::{Field, Select},
         form::form,
@@ -11,7 +11,7 @@ use crate::{
     },
     data::{Boxed, memo},
     rpc,
-    rpc::hosts::Choices,
+    rpc::hosts::ConnectionOptions,
     session::SecretInput,
 };
 use leptos::prelude::*;
@@ -23,12 +23,12 @@ use quorate_domain::{
 /// Ways to root, as (value, words).
 pub(crate) fn elevation_options() -> Vec<(String, String)> {
     [("root", "Log in as root"), ("sudo", "sudo without a password"), ("sudo_password", "sudo with a password")]
-        .map(|(value, words)| (value.to_owned(), words.to_owned()))
+        .map(|(value, label)| (value.to_owned(), label.to_owned()))
         .into()
 }
 
 /// The value of an option.
-pub(crate) fn elevation_word(elevation: Elevation) -> &'static str {
+pub(crate) fn elevation_value(elevation: Elevation) -> &'static str {
     match elevation {
         Elevation::Root => "root",
         Elevation::Sudo => "sudo",
@@ -37,20 +37,20 @@ pub(crate) fn elevation_word(elevation: Elevation) -> &'static str {
 }
 
 /// The elevation of an option; none for "guess".
-pub(crate) fn elevation_of(word: &str) -> Option<Elevation> {
-    [Elevation::Root, Elevation::Sudo, Elevation::SudoPassword].into_iter().find(|e| elevation_word(*e) == word)
+pub(crate) fn parse_elevation(value: &str) -> Option<Elevation> {
+    [Elevation::Root, Elevation::Sudo, Elevation::SudoPassword].into_iter().find(|e| elevation_value(*e) == value)
 }
 
 /// Ways to a host, as (value, words): directly, or through one of `hosts`.
-pub(crate) fn way_options(hosts: Vec<(HostId, String)>) -> Vec<(String, String)> {
+pub(crate) fn jump_host_options(hosts: Vec<(HostId, String)>) -> Vec<(String, String)> {
     let direct = (String::new(), "Direct".to_owned());
     std::iter::once(direct).chain(hosts.into_iter().map(|(id, name)| (id.to_string(), format!("Via {name}")))).collect()
 }
 
 /// What a login is entered with, as (value, words): the console's own key, or one of `keys`.
 pub(crate) fn key_options(keys: Vec<(SshKeyId, String)>) -> Vec<(String, String)> {
-    let own = (String::new(), "Console SSH key".to_owned());
-    std::iter::once(own).chain(keys.into_iter().map(|(id, name)| (id.to_string(), name))).collect()
+    let console_key = (String::new(), "Console SSH key".to_owned());
+    std::iter::once(console_key).chain(keys.into_iter().map(|(id, name)| (id.to_string(), name))).collect()
 }
 
 /// The dialog. `choices` are all hosts and all keys by name.
@@ -58,18 +58,23 @@ pub(crate) fn key_options(keys: Vec<(SshKeyId, String)>) -> Vec<(String, String)
 pub(crate) fn EditDialog(
     open: RwSignal<bool>,
     host: Memo<HostSummary>,
-    choices: Memo<Choices>,
-    done: Callback<()>,
+    choices: Memo<ConnectionOptions>,
+    on_saved: Callback<()>,
 ) -> AnyView {
-    view! { <Dialog open=open title="Edit host">{edit_form(open, host, choices, done)}</Dialog> }.boxed()
+    view! { <Dialog open=open title="Edit host">{edit_form(open, host, choices, on_saved)}</Dialog> }.boxed()
 }
 
 /// The form, with the host and the choices as they are when the dialog opens: what comes later does not touch what somebody types.
-fn edit_form(open: RwSignal<bool>, host: Memo<HostSummary>, choices: Memo<Choices>, done: Callback<()>) -> AnyView {
-    let (host, (ways, keys)) = (host.get_untracked(), choices.get_untracked());
-    let text = |of: Option<String>| RwSignal::new(of.unwrap_or_default());
+fn edit_form(
+    open: RwSignal<bool>,
+    host: Memo<HostSummary>,
+    choices: Memo<ConnectionOptions>,
+    on_saved: Callback<()>,
+) -> AnyView {
+    let (host, (jump_hosts, keys)) = (host.get_untracked(), choices.get_untracked());
+    let text = |value: Option<String>| RwSignal::new(value.unwrap_or_default());
     let (name, target) = (RwSignal::new(host.name.clone()), RwSignal::new(host.target()));
-    let elevation = RwSignal::new(elevation_word(host.elevation).to_owned());
+    let elevation = RwSignal::new(elevation_value(host.elevation).to_owned());
     let password = RwSignal::new(String::new());
     let jump = text(host.jump.as_ref().map(ToString::to_string));
     let key = text(host.key.as_ref().map(ToString::to_string));
@@ -80,39 +85,40 @@ fn edit_form(open: RwSignal<bool>, host: Memo<HostSummary>, choices: Memo<Choice
     };
     let id = host.id;
     let keys = key_options(keys);
-    let ways = way_options(ways.into_iter().filter(|(other, _)| *other != id).collect());
+    let jump_hosts = jump_host_options(jump_hosts.into_iter().filter(|(other, _)| *other != id).collect());
     let task = Task::new();
     let save = Callback::new(move |()| {
         let (id, name, target) = (id.clone(), name.get_untracked(), target.get_untracked());
-        let elevation = elevation_of(&elevation.get_untracked()).unwrap_or_default();
+        let elevation = parse_elevation(&elevation.get_untracked()).unwrap_or_default();
         let jump: Option<HostId> = jump.get_untracked().parse().ok();
         let key: Option<SshKeyId> = key.get_untracked().parse().ok();
-        let typed = password.get_untracked();
-        let secret = (elevation == Elevation::SudoPassword && !typed.is_empty()).then(|| SecretInput::new(typed));
+        let entered_password = password.get_untracked();
+        let secret = (elevation == Elevation::SudoPassword && !entered_password.is_empty())
+            .then(|| SecretInput::new(entered_password));
         task.run(move || {
             let (id, name, target, secret) = (id.clone(), name.clone(), target.clone(), secret.clone());
             let (jump, key) = (jump.clone(), key.clone());
             async move {
                 rpc::hosts::edit_host(id, name, target, jump, key, elevation, secret).await?;
                 let _ = open.try_set(false);
-                done.try_run(());
+                on_saved.try_run(());
                 Ok(())
             }
         });
     });
-    let asks = memo(move || elevation.with(|e| e == "sudo_password"));
+    let needs_password = memo(move || elevation.with(|e| e == "sudo_password"));
     let fields = view! {
-        <Field label="Name" name="host_name" value=name error=task.field("name")/>
-        <Field label="SSH target" name="target" mono=true value=target error=task.field("target") hint="user@host:port. If you change the address, you must verify the host key again."/>
-        <Select label="Connection" name="jump" value=jump options=ways error=task.field("jump") hint="Use a jump host if the console cannot reach this host directly. Both host keys are verified."/>
-        <Select label="SSH key" name="key" value=key options=keys error=task.field("key") hint="Manage keys in Settings, under SSH keys."/>
+        <Field label="Name" name="host_name" value=name error=task.field_error("name")/>
+        <Field label="SSH target" name="target" mono=true value=target error=task.field_error("target") hint="user@host:port. If you change the address, you must verify the host key again."/>
+        <Select label="Connection" name="jump" value=jump options=jump_hosts error=task.field_error("jump") hint="Use a jump host if the console cannot reach this host directly. Both host keys are verified."/>
+        <Select label="SSH key" name="key" value=key options=keys error=task.field_error("key") hint="Manage keys in Settings, under SSH keys."/>
         <Select label="Root access" name="elevation" value=elevation options=elevation_options()/>
-        {move || asks.get().then(|| view! {
+        {move || needs_password.get().then(|| view! {
             <Field label="sudo password" name="sudo_password" kind="password" autocomplete="new-password" value=password hint=password_hint/>
         })}
     };
     let buttons = view! {
-        <Button label="Save" look=Look::Primary submit=true busy=task.busy/>
+        <Button label="Save" variant=ButtonVariant::Primary submit=true busy=task.busy/>
         <Button label="Cancel" on_press=Callback::new(move |()| open.set(false))/>
     };
     form(task, save, fields.into_any(), buttons.into_any())

@@ -1,17 +1,17 @@
 //! All hosts: which are ready, which wait for a person? Invariant: what the page says of a host is judged in one place (`rows`); what it
 //! is asked for is in the URL (`find`).
 
-mod find;
+mod bulk_actions;
+mod filter;
 mod live;
-mod many;
 mod rows;
 
-pub(crate) use live::{as_shown, live_hosts, reachable_hosts};
+pub(crate) use live::{live_hosts, reachable_hosts, render_key};
 pub(crate) use rows::host_state;
 
 use crate::{
     components::{
-        button::{Look, link_button},
+        button::{ButtonVariant, link_button},
         empty::empty_state,
         keyed::keyed,
         known_hosts,
@@ -19,30 +19,30 @@ use crate::{
         table::DataTable,
         trust,
     },
-    data::{Boxed, Data, memo},
+    data::{Boxed, PageData, memo},
     format,
     live::Live,
     pages::page_head,
     routes, rpc,
-    rpc::many_hosts::HostsPage,
+    rpc::bulk_hosts::HostsPage,
     session::Session,
 };
-use find::Asked;
+use filter::HostListParams;
 use leptos::prelude::*;
-use live::reread;
+use live::reload_hosts;
 use quorate_domain::{Action, host::HostSummary};
-use rows::{COLUMNS, judge, row};
+use rows::{COLUMNS, evaluate, row};
 
 /// Rows that the page's HTML has; the others follow once it runs in a browser.
-const FIRST_ROWS: usize = 60;
+const INITIAL_ROWS: usize = 60;
 
 /// Keys that are asked about at once: nobody compares a hundred, and each one that is decided makes room for the next.
-const CARDS_MAX: usize = 8;
+const MAX_TRUST_CARDS: usize = 8;
 
 /// The page.
 #[component]
 pub(crate) fn Hosts() -> AnyView {
-    let data = Data::new(rpc::many_hosts::all_hosts);
+    let data = PageData::new(rpc::bulk_hosts::all_hosts);
     view! {
         {page_head("Hosts", add_button().into_any())}
         {load(data, hosts)}
@@ -51,41 +51,46 @@ pub(crate) fn Hosts() -> AnyView {
 }
 
 fn add_button() -> Option<AnyView> {
-    Session::get().may(Action::ManageHosts).then(|| link_button(Look::Primary, routes::ADD_HOSTS, "Add hosts"))
+    Session::get().can(Action::ManageHosts).then(|| link_button(ButtonVariant::Primary, routes::ADD_HOSTS, "Add hosts"))
 }
 
 fn hosts(page: HostsPage) -> AnyView {
-    let (all, asked, sweep) = (live_hosts(page.hosts), Asked::new(), many::follow(page.sweep));
-    let judged = memo(move || all.with(|hosts| judge(hosts)));
-    let shown = memo(move || judged.with(|judged| asked.passing(judged)));
-    let most = RwSignal::new(FIRST_ROWS);
-    Effect::new(move |_| most.set(usize::MAX));
+    let (all_hosts, params, sweep) =
+        (live_hosts(page.hosts), HostListParams::new(), bulk_actions::live_sweep(page.sweep));
+    let evaluated = memo(move || all_hosts.with(|hosts| evaluate(hosts)));
+    let visible = memo(move || evaluated.with(|evaluated| params.matching(evaluated)));
+    let row_limit = RwSignal::new(INITIAL_ROWS);
+    Effect::new(move |_| row_limit.set(usize::MAX));
     let live = Live::get();
     let clusters = memo(move || live.names());
     let rows = memo(move || {
-        all.with(|all| {
+        all_hosts.with(|all_hosts| {
             clusters.with(|clusters| {
-                shown.with(|shown| {
-                    shown.iter().take(most.get()).map(|judged| row(judged, all, clusters)).collect::<Vec<_>>()
+                visible.with(|visible| {
+                    visible
+                        .iter()
+                        .take(row_limit.get())
+                        .map(|evaluated| row(evaluated, all_hosts, clusters))
+                        .collect::<Vec<_>>()
                 })
             })
         })
     });
-    let groups = memo(move || shown.with(|shown| asked.groups(shown)));
-    let left = memo(move || left_words(all.with(Vec::len).saturating_sub(shown.with(Vec::len))));
-    let none = memo(move || all.with(Vec::is_empty));
+    let groups = memo(move || visible.with(|visible| params.groups(visible)));
+    let hidden_note = memo(move || hidden_count_text(all_hosts.with(Vec::len).saturating_sub(visible.with(Vec::len))));
+    let is_empty = memo(move || all_hosts.with(Vec::is_empty));
     view! {
-        {trust_cards(all, memo(move || {
-            shown.with(|shown| shown.iter().map(|judged| &judged.host).filter(|host| trust::waits(host)).cloned().collect())
+        {trust_cards(all_hosts, memo(move || {
+            visible.with(|visible| visible.iter().map(|evaluated| &evaluated.host).filter(|host| trust::needs_verification(host)).cloned().collect())
         }))}
-        {move || if none.get() {
+        {move || if is_empty.get() {
             empty_state("No hosts yet", "Add the servers that will run etcd. The console connects to them over SSH.", add_button().into_any())
         } else {
             view! {
-                {asked.bar(all, judged)}
-                {many::actions(asked, shown, sweep)}
+                {params.bar(all_hosts, evaluated)}
+                {bulk_actions::actions(params, visible, sweep)}
                 <DataTable caption="Hosts" columns=&COLUMNS rows=rows groups=groups/>
-                <p class="table-none" role="status">{move || left.get()}</p>
+                <p class="table-none" role="status">{move || hidden_note.get()}</p>
             }.boxed()
         }}
     }
@@ -93,30 +98,30 @@ fn hosts(page: HostsPage) -> AnyView {
 }
 
 /// How many hosts are not in the list.
-fn left_words(left: usize) -> Option<String> {
-    (left > 0).then(|| format!("{} hidden by the filter.", format::plural(left, "host")))
+fn hidden_count_text(hidden: usize) -> Option<String> {
+    (hidden > 0).then(|| format!("{} hidden by the filter.", format::plural(hidden, "host")))
 }
 
 /// The keys that wait for a person, some at a time.
-fn trust_cards(all: RwSignal<Vec<HostSummary>>, waiting: Memo<Vec<HostSummary>>) -> AnyView {
-    let cards = move || waiting.with(|hosts| hosts.iter().take(CARDS_MAX).cloned().collect::<Vec<_>>());
-    let more = memo(move || match waiting.with(Vec::len).saturating_sub(CARDS_MAX) {
+fn trust_cards(all_hosts: RwSignal<Vec<HostSummary>>, pending: Memo<Vec<HostSummary>>) -> AnyView {
+    let cards = move || pending.with(|hosts| hosts.iter().take(MAX_TRUST_CARDS).cloned().collect::<Vec<_>>());
+    let overflow_note = memo(move || match pending.with(Vec::len).saturating_sub(MAX_TRUST_CARDS) {
         0 => None,
         n => Some(format!(
             "Verification is pending for another {}, shown after you verify these.",
             format::plural(n, "host")
         )),
     });
-    let some_wait = memo(move || waiting.with(|hosts| !hosts.is_empty()));
+    let has_pending = memo(move || pending.with(|hosts| !hosts.is_empty()));
     let card = move |host: &HostSummary| {
         let id = host.id.clone();
-        trust::trust_card(host, Callback::new(move |()| reread(all, vec![id.clone()])))
+        trust::trust_card(host, Callback::new(move |()| reload_hosts(all_hosts, vec![id.clone()])))
     };
     view! {
-        {move || some_wait.get().then(|| view! { <div class="many">{known_hosts::paste_button()}</div> }.boxed())}
+        {move || has_pending.get().then(|| view! { <div class="many">{known_hosts::paste_button()}</div> }.boxed())}
         <div class="trust-list" aria-live="polite">
-            {keyed(cards, as_shown, card)}
-            <p class="table-none">{move || more.get()}</p>
+            {keyed(cards, render_key, card)}
+            <p class="table-none">{move || overflow_note.get()}</p>
         </div>
     }
     .boxed()

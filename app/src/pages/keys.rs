@@ -2,258 +2,259 @@
 //! keys; values come only when a key is chosen, one at a time. What can be wrong in it (rows, links, windows, merging) are plain
 //! structs beside the views.
 
+mod all_members;
 mod browser;
+mod bulk_menu;
 mod compare;
 mod compare_snapshot;
 mod delete_key;
+mod deleted_key;
 mod detail;
 mod editor;
-mod everywhere;
 mod export;
 mod facts;
-mod follow;
-mod gone;
-mod head;
 mod history;
-mod kept_files;
+mod key_watch;
 mod leases;
 mod location;
-mod many;
 mod merge;
 mod move_key;
 mod new_key;
-mod opened;
-mod reach;
-mod reading;
+mod permissions;
+mod recent_changes;
+mod restore_from_snapshot;
 mod rows;
+mod saved_files;
+mod scan_progress;
 mod search;
 mod settings;
 mod sizes;
-mod take;
+mod snapshot_keys;
+mod toolbar;
 mod tree;
-mod undos;
 mod value;
 
 pub(crate) use compare::CompareKeys;
 pub(crate) use compare_snapshot::CompareSnapshot;
-pub(crate) use kept_files::size_words;
 pub(crate) use leases::Leases;
-pub(crate) use new_key::{KEY_HINT, typed_prefix};
-pub(crate) use opened::SnapshotKeys;
+pub(crate) use new_key::{KEY_HINT, parse_prefix};
+pub(crate) use saved_files::file_size_text;
+pub(crate) use snapshot_keys::SnapshotKeys;
 
 use crate::{
     components::{
-        button::{Button, Look},
-        dialog::open_while,
+        button::{Button, ButtonVariant},
+        confirm::ConfirmDialog,
+        dialog::open_while_some,
         empty::empty_state,
         icon::Icon,
         load::load,
         problem::ProblemBox,
-        sure::Sure,
         task::Task,
     },
-    data::{Boxed, Data, memo},
+    data::{Boxed, PageData, memo},
     error::AppError,
     live::Live,
     navigate::Navigator,
     pages::{
-        cluster::{gone, head as cluster_head, seeded},
-        no_such, path_id,
+        cluster::{cluster_header, cluster_not_found, seed_cluster},
+        not_found_error, path_id,
     },
     rpc,
 };
-use browser::{Browser, Elsewhere};
+use browser::{KeyBrowser, NavigationTarget};
+use bulk_menu::BulkMenu;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
-use location::Place;
-use many::Many;
+use location::BrowserLocation;
 use quorate_domain::{
     ClusterId,
-    keys::{EditAnswer, EditOutcome, Key},
+    keys::{EditOutcome, EditResult, Key},
 };
 use std::sync::Arc;
-use tree::{Move, Row, Step, Tree, What};
+use tree::{NavAction, NavKey, Row, RowKind, Tree};
 
 /// The page.
 #[component]
 pub(crate) fn Keys() -> AnyView {
-    let place = use_location().search.with_untracked(|query| Place::read(query.trim_start_matches('?')));
-    let asked = place.clone();
-    let data = Data::keyed(path_id(), move |id| {
-        let query = browser::query(Key::default(), &asked, None);
+    let location = use_location().search.with_untracked(|query| BrowserLocation::parse(query.trim_start_matches('?')));
+    let initial_location = location.clone();
+    let data = PageData::keyed(path_id(), move |id| {
+        let query = browser::query(Key::default(), &initial_location, None);
         async move {
-            let id: ClusterId = id.parse().map_err(|_| no_such("cluster"))?;
+            let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
             let page = rpc::clusters::cluster(id.clone()).await?;
             // A cluster that does not answer has a page all the same.
             Ok((page, rpc::keys::keys_page(id, query).await))
         }
     });
-    load(data, move |(page, first)| {
+    load(data, move |(page, first_page)| {
         let id = page.view.id.clone();
-        let Some(view) = seeded(page) else { return gone() };
-        let browser = Browser::new(id, place.clone(), first.map_err(|AppError(problem)| problem));
+        let Some(view) = seed_cluster(page) else { return cluster_not_found() };
+        let browser = KeyBrowser::new(id, location.clone(), first_page.map_err(|AppError(problem)| problem));
         view! {
-            {cluster_head(view)}
-            {keys(browser)}
+            {cluster_header(view)}
+            {browser_view(browser)}
         }
         .boxed()
     })
 }
 
-fn keys(browser: Browser) -> AnyView {
+fn browser_view(browser: KeyBrowser) -> AnyView {
     let live = Live::get();
     let reconnected = move || {
         // After a hidden tab or a console restart, the list may be outdated.
-        if live.was_away() {
-            browser.restart();
+        if live.was_interrupted() {
+            browser.reload();
         }
     };
     live.subscribe(reconnected, drop);
-    let (search, many) = (search::Search::new(browser), Many::new(browser));
-    let shown = move || browser.chosen.get().map(|key| detail::detail(browser, key));
+    let (search, bulk_menu) = (search::SearchState::new(browser), BulkMenu::new(browser));
+    let detail_pane = move || browser.selected_key.get().map(|key| detail::detail(browser, key));
     // Each page of hits changes what was found; the list stays.
-    let searching = memo(move || search.active());
-    let left = move || if searching.get() { search.results() } else { tree_view(browser, many) };
-    let chosen = memo(move || browser.chosen.with(Option::is_some));
-    let watching = memo(move || many.watching.with(Option::is_some));
-    let none = move || (!chosen.get() && !watching.get()).then(|| nothing_chosen(many));
+    let searching = memo(move || search.is_active());
+    let list_pane = move || if searching.get() { search.results_view() } else { tree_view(browser, bulk_menu) };
+    let has_selection = memo(move || browser.selected_key.with(Option::is_some));
+    let watching = memo(move || bulk_menu.watching.with(Option::is_some));
+    let placeholder = move || (!has_selection.get() && !watching.get()).then(|| no_selection(bulk_menu));
     // What was heard of stays while one of the keys is looked at.
-    let watched = move || many.watching.get().map(|folder| follow::folder(browser, many.watching, folder));
-    let back = Callback::new(move |()| browser.choose(None));
+    let watch_pane =
+        move || bulk_menu.watching.get().map(|folder| key_watch::folder_watch(browser, bulk_menu.watching, folder));
+    let back = Callback::new(move |()| browser.select(None));
     let back = move || {
-        let back = || view! { <div class="watch-back"><Button label="← Changes" look=Look::Bare on_press=back/></div> };
-        (chosen.get() && watching.get()).then(back)
+        let back = || view! { <div class="watch-back"><Button label="← Changes" variant=ButtonVariant::Bare on_press=back/></div> };
+        (has_selection.get() && watching.get()).then(back)
     };
     view! {
-        {head::head(browser, search, many)}
-        <div class="keys" class:keys-one=move || chosen.get() || watching.get()>
+        {toolbar::toolbar(browser, search, bulk_menu)}
+        <div class="keys" class:keys-one=move || has_selection.get() || watching.get()>
             <section class="panel keys-list" aria-label="Key list">
                 <ProblemBox problem=browser.problem/>
-                {move || left()}
+                {move || list_pane()}
             </section>
             <section class="panel keys-detail" class:keys-watched=move || watching.get() aria-label="Selected key">
-                {move || none()}
-                <div hidden=move || chosen.get()>{move || watched()}</div>
+                {move || placeholder()}
+                <div hidden=move || has_selection.get()>{move || watch_pane()}</div>
                 {move || back()}
-                {move || shown()}
+                {move || detail_pane()}
             </section>
         </div>
-        {leaving(browser)}
-        {done_bar(browser)}
-        {browser.snapshot().map(|opened| take::dialog(browser.taking, opened))}
+        {unsaved_changes_dialog(browser)}
+        {last_change_bar(browser)}
+        {browser.snapshot().map(|opened| restore_from_snapshot::dialog(browser.restoring, opened))}
     }
     .boxed()
 }
 
-fn nothing_chosen(many: Many) -> AnyView {
+fn no_selection(bulk_menu: BulkMenu) -> AnyView {
     view! {
         <p class="muted">"Select a key to view its value. Use the arrow keys to move and Enter to open."</p>
-        {many.folder()}
+        {bulk_menu.folder_card()}
     }
     .boxed()
 }
 
-fn tree_view(browser: Browser, many: Many) -> AnyView {
+fn tree_view(browser: KeyBrowser, bulk_menu: BulkMenu) -> AnyView {
     let tree = browser.tree;
     let empty = move || {
-        let nothing = tree.with(|tree| tree.len() == 0) && browser.problem.with(Option::is_none);
-        nothing.then(|| {
+        let is_empty = tree.with(|tree| tree.len() == 0) && browser.problem.with(Option::is_none);
+        is_empty.then(|| {
             empty_state("No keys", "There are no keys, or none that you have permission to view.", ().into_any())
         })
     };
-    let some = memo(move || tree.with(|tree| tree.len() > 0));
-    let source = rows::Source {
+    let has_rows = memo(move || tree.with(|tree| tree.len() > 0));
+    let source = rows::RowSource {
         count: Signal::derive(move || tree.with(Tree::len)),
         rows: Arc::new(move |range| tree.with(|tree| tree.rows(range))),
-        chosen: browser.chosen.into(),
+        selected_key: browser.selected_key.into(),
     };
-    let heard = rows::Heard {
-        press: Callback::new(move |index| {
-            browser.active.set(index);
+    let handlers = rows::ListHandlers {
+        on_click: Callback::new(move |index| {
+            browser.active_row.set(index);
             if let Some(row) = tree.with_untracked(|tree| tree.row(index)) {
-                press(browser, &row);
+                activate_row(browser, &row);
             }
         }),
-        step: Callback::new(move |(at, wanted): (usize, Move)| {
-            match tree.with_untracked(|tree| tree.step(at, wanted)) {
-                Step::To(at) => browser.active.set(at),
-                Step::Open(folder) => browser.open(&folder),
-                Step::Close(folder) => browser.close(&folder),
-                Step::Choose(key) => browser.choose(Some(key)),
-                Step::Stay => {}
+        on_key: Callback::new(move |(index, key_press): (usize, NavKey)| {
+            match tree.with_untracked(|tree| tree.navigate(index, key_press)) {
+                NavAction::Focus(index) => browser.active_row.set(index),
+                NavAction::Open(folder) => browser.open(&folder),
+                NavAction::Close(folder) => browser.close(&folder),
+                NavAction::Select(key) => browser.select(Some(key)),
+                NavAction::Stay => {}
             }
         }),
-        seen: Callback::new(move |rows: Vec<Row>| {
-            rows.iter().filter(|row| row.what == What::More).for_each(|row| browser.more(&row.name));
+        on_rendered: Callback::new(move |rows: Vec<Row>| {
+            rows.iter().filter(|row| row.kind == RowKind::More).for_each(|row| browser.load_more(&row.name));
         }),
     };
     view! {
         {move || empty()}
-        {move || some.get().then(|| rows::list("Keys", source.clone(), browser.active, heard))}
-        {many.scan.view()}
+        {move || has_rows.get().then(|| rows::list("Keys", source.clone(), browser.active_row, handlers))}
+        {bulk_menu.scan.view()}
     }
     .boxed()
 }
 
-fn press(browser: Browser, row: &Row) {
-    match &row.what {
-        What::Folder(true) => browser.close(&row.name),
-        What::Folder(false) => browser.open(&row.name),
-        What::Key => browser.choose(Some(row.name.clone())),
-        What::More => browser.more(&row.name),
-        What::Failed(_) => browser.again(&row.name),
-        What::Busy | What::Nothing => {}
+fn activate_row(browser: KeyBrowser, row: &Row) {
+    match &row.kind {
+        RowKind::Folder(true) => browser.close(&row.name),
+        RowKind::Folder(false) => browser.open(&row.name),
+        RowKind::Key => browser.select(Some(row.name.clone())),
+        RowKind::More => browser.load_more(&row.name),
+        RowKind::Failed(_) => browser.retry(&row.name),
+        RowKind::Loading | RowKind::Empty => {}
     }
 }
 
 /// Asks before what was typed is lost.
-fn leaving(browser: Browser) -> AnyView {
-    let (open, navigator) = (open_while(browser.leaving), Navigator::get());
-    let ask = Callback::new(move |path| browser.leaving.set(Some(Elsewhere::Page(path))));
-    navigator.guard(browser.unsaved, ask, Callback::new(move |()| browser.address()));
-    let go = Callback::new(move |()| match browser.leaving.get_untracked() {
-        Some(Elsewhere::Key(key)) => browser.go(key),
-        Some(Elsewhere::Page(path)) => {
+fn unsaved_changes_dialog(browser: KeyBrowser) -> AnyView {
+    let (open, navigator) = (open_while_some(browser.pending_navigation), Navigator::get());
+    let confirm = Callback::new(move |path| browser.pending_navigation.set(Some(NavigationTarget::Page(path))));
+    navigator.guard(browser.unsaved, confirm, Callback::new(move |()| browser.url()));
+    let discard = Callback::new(move |()| match browser.pending_navigation.get_untracked() {
+        Some(NavigationTarget::Key(key)) => browser.force_select(key),
+        Some(NavigationTarget::Page(path)) => {
             browser.unsaved.set(false);
-            browser.leaving.set(None);
+            browser.pending_navigation.set(None);
             navigator.go(path);
         }
         None => {}
     });
     view! {
-        <Sure open=open title="Unsaved changes" yes="Discard changes" no="Keep editing" on_yes=go>
+        <ConfirmDialog open=open title="Unsaved changes" confirm_label="Discard changes" cancel_label="Keep editing" on_confirm=discard>
             <p>"Your changes will be lost if you open another key or page."</p>
-        </Sure>
+        </ConfirmDialog>
     }
     .boxed()
 }
 
 /// What was done last, and the way back. It stays until the next change: nobody has to be quick.
-fn done_bar(browser: Browser) -> AnyView {
+fn last_change_bar(browser: KeyBrowser) -> AnyView {
     let task = Task::new();
     let undo = Callback::new(move |()| {
-        let Some(done) = browser.done.get_untracked() else { return };
-        let Some(id) = done.undo else { return };
-        let key = done.key;
+        let Some(change) = browser.last_change.get_untracked() else { return };
+        let Some(id) = change.undo else { return };
+        let key = change.key;
         task.run(move || {
             let (id, key) = (id.clone(), key.clone());
             async move {
-                let answer = rpc::keys::undo_edit(browser.cluster(), id).await?;
-                undone(browser, &key, &answer);
+                let response = rpc::keys::undo_edit(browser.cluster(), id).await?;
+                on_undo_response(browser, &key, &response);
                 Ok(())
             }
         });
     });
-    let close = Callback::new(move |()| browser.done.set(None));
+    let close = Callback::new(move |()| browser.last_change.set(None));
     let bar = move || {
-        browser.done.get().map(|done| {
-            let undo = done.undo.is_some().then(|| view! { <Button label="Undo" busy=task.busy on_press=undo/> });
+        browser.last_change.get().map(|change| {
+            let undo = change.undo.is_some().then(|| view! { <Button label="Undo" busy=task.busy on_press=undo/> });
             view! {
                 <div class="keys-done">
                     {Icon::Ok.view()}
-                    <p>{done.words}</p>
+                    <p>{change.message}</p>
                     {undo}
-                    <Button label="Close" look=Look::Bare on_press=close/>
+                    <Button label="Close" variant=ButtonVariant::Bare on_press=close/>
                     <ProblemBox problem=task.problem/>
                 </div>
             }
@@ -264,16 +265,16 @@ fn done_bar(browser: Browser) -> AnyView {
 }
 
 /// After a change was taken back, or not.
-fn undone(browser: Browser, key: &Key, answer: &EditAnswer) {
-    browser.changed(key);
-    let words = match answer.outcome {
-        EditOutcome::Done => format!("Undid the change to {key}. {}", answer.note),
-        EditOutcome::Lost => format!("Cannot undo: {key} has been modified since. {}", answer.note),
+fn on_undo_response(browser: KeyBrowser, key: &Key, response: &EditResult) {
+    browser.on_key_changed(key);
+    let message = match response.outcome {
+        EditOutcome::Done => format!("Undid the change to {key}. {}", response.note),
+        EditOutcome::Conflict => format!("Cannot undo: {key} has been modified since. {}", response.note),
     };
-    let undo = answer.undo.clone();
-    browser.done.set(Some(browser::Done { words: words.trim().to_owned(), undo, key: key.clone() }));
+    let undo = response.undo.clone();
+    browser.last_change.set(Some(browser::LastChange { message: message.trim().to_owned(), undo, key: key.clone() }));
     // None at all where the page is gone by now.
-    if answer.outcome == EditOutcome::Done && browser.chosen.try_get_untracked() == Some(None) {
-        browser.choose(Some(key.clone()));
+    if response.outcome == EditOutcome::Done && browser.selected_key.try_get_untracked() == Some(None) {
+        browser.select(Some(key.clone()));
     }
 }

@@ -5,22 +5,22 @@ mod editor;
 use crate::{
     components::{
         badge::Tone,
-        button::{Button, Look},
-        dialog::open_while,
+        button::{Button, ButtonVariant},
+        confirm::ConfirmDialog,
+        dialog::open_while_some,
         empty::empty_state,
         icon::Icon,
         load::load,
         problem::ProblemBox,
-        sure::Sure,
         table::{Cell, Column, DataTable, Row, RowAction},
         task::Task,
         toast::Toasts,
     },
-    data::{Boxed, Data, memo},
+    data::{Boxed, PageData, memo},
     pages::{page_head, settings},
     rpc,
 };
-use editor::Editing;
+use editor::EditedChannel;
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{ProblemKind, findings::Severity, notifications::Channel};
 use std::time::Duration;
@@ -41,7 +41,7 @@ const COLUMNS: [Column; 8] = [
 /// The page.
 #[component]
 pub(crate) fn NotificationChannels() -> AnyView {
-    let data = Data::new(rpc::notifications::channels);
+    let data = PageData::new(rpc::notifications::channels);
     view! {
         {page_head("Settings", ().into_any())}
         {settings::tabs()}
@@ -83,12 +83,12 @@ fn last_error(channel: &Channel) -> Option<String> {
 
 fn panel(channels: Vec<Channel>) -> AnyView {
     let channels = RwSignal::new(channels);
-    let (editing, deleting) = (RwSignal::new(None::<Editing>), RwSignal::new(None::<Channel>));
+    let (editing, deleting) = (RwSignal::new(None::<EditedChannel>), RwSignal::new(None::<Channel>));
     let (task, toasts) = (Task::new(), Toasts::get());
     let reload = move || {
         spawn_local(async move {
-            if let Ok(all) = rpc::notifications::channels().await {
-                let _ = channels.try_set(all);
+            if let Ok(loaded) = rpc::notifications::channels().await {
+                let _ = channels.try_set(loaded);
             }
         });
     };
@@ -97,19 +97,19 @@ fn panel(channels: Vec<Channel>) -> AnyView {
             on_cleanup(move || timer.clear());
         }
     });
-    let changed = Callback::new(move |()| reload());
+    let on_change = Callback::new(move |()| reload());
     let test = move |channel: Channel| {
         task.run(move || {
             let Channel { id, name, .. } = channel.clone();
             async move {
-                toasts.say(format!("Sending a test notification to {name}"));
+                toasts.show(format!("Sending a test notification to {name}"));
                 let sent = rpc::notifications::test_channel(id).await;
                 reload();
                 match sent {
-                    Ok(()) => toasts.say(format!("{name} accepted the test notification")),
+                    Ok(()) => toasts.show(format!("{name} accepted the test notification")),
                     // The list shows the reason.
                     Err(error) if error.0.kind == ProblemKind::Unreachable => {
-                        toasts.say(format!("The test of {name} failed"));
+                        toasts.show(format!("The test of {name} failed"));
                     }
                     Err(error) => return Err(error),
                 }
@@ -118,44 +118,45 @@ fn panel(channels: Vec<Channel>) -> AnyView {
         });
     };
     let on_action = Callback::new(move |(key, action): (String, &'static str)| {
-        let channel = channels.with_untracked(|all| all.iter().find(|channel| channel.id.as_str() == key).cloned());
+        let channel =
+            channels.with_untracked(|loaded| loaded.iter().find(|channel| channel.id.as_str() == key).cloned());
         let Some(channel) = channel else { return };
         match action {
             "test" => test(channel),
-            "edit" => editing.set(Some(Editing(Some(channel)))),
+            "edit" => editing.set(Some(EditedChannel(Some(channel)))),
             _ => deleting.set(Some(channel)),
         }
     });
-    let rows = memo(move || channels.with(|all| all.iter().map(row).collect::<Vec<_>>()));
-    let errors = memo(move || channels.with(|all| all.iter().filter_map(last_error).collect::<Vec<_>>()));
+    let rows = memo(move || channels.with(|loaded| loaded.iter().map(row).collect::<Vec<_>>()));
+    let errors = memo(move || channels.with(|loaded| loaded.iter().filter_map(last_error).collect::<Vec<_>>()));
     let error_note = |text: String| view! { <div class="note tone-bad">{Icon::Bad.view()}<p>{text}</p></div> }.boxed();
-    let none = memo(move || channels.with(Vec::is_empty));
+    let is_empty = memo(move || channels.with(Vec::is_empty));
     let list = move || {
-        if none.get() {
+        if is_empty.get() {
             let text = "Alerts appear only in the console. Add a channel to send them by webhook, chat, email or Alertmanager.";
             return empty_state("No notification channels", text, ().into_any());
         }
         view! { <DataTable caption="Notification channels" columns=&COLUMNS rows=rows on_action=on_action/> }.into_any()
     };
-    let add = Callback::new(move |()| editing.set(Some(Editing(None))));
+    let add = Callback::new(move |()| editing.set(Some(EditedChannel(None))));
     view! {
         <section class="panel" aria-label="Notification channels">
             <div class="panel-head">
                 <h2>"Notification channels"</h2>
-                <div class="page-actions"><Button label="Add channel" look=Look::Primary on_press=add/></div>
+                <div class="page-actions"><Button label="Add channel" variant=ButtonVariant::Primary on_press=add/></div>
             </div>
             <ProblemBox problem=task.problem/>
             {move || errors.get().into_iter().map(error_note).collect_view()}
             {list}
         </section>
-        {editor::dialog(editing, changed)}
-        {confirm_removal(deleting, changed)}
+        {editor::dialog(editing, on_change)}
+        {confirm_removal(deleting, on_change)}
     }
     .boxed()
 }
 
-fn confirm_removal(deleting: RwSignal<Option<Channel>>, changed: Callback<()>) -> AnyView {
-    let (open, task, toasts) = (open_while(deleting), Task::new(), Toasts::get());
+fn confirm_removal(deleting: RwSignal<Option<Channel>>, on_change: Callback<()>) -> AnyView {
+    let (open, task, toasts) = (open_while_some(deleting), Task::new(), Toasts::get());
     let title = Signal::derive(move || deleting.get().map(|c| format!("Remove {}?", c.name)).unwrap_or_default());
     let remove = Callback::new(move |()| {
         let Some(channel) = deleting.get_untracked() else { return };
@@ -163,17 +164,17 @@ fn confirm_removal(deleting: RwSignal<Option<Channel>>, changed: Callback<()>) -
             let id = channel.id.clone();
             async move {
                 rpc::notifications::delete_channel(id).await?;
-                toasts.say("Channel removed");
+                toasts.show("Channel removed");
                 let _ = deleting.try_set(None);
-                changed.try_run(());
+                on_change.try_run(());
                 Ok(())
             }
         });
     });
     view! {
-        <Sure open=open title=title yes="Remove" task=task on_yes=remove>
+        <ConfirmDialog open=open title=title confirm_label="Remove" task=task on_confirm=remove>
             <p>"The console deletes this channel's credentials and its pending notifications."</p>
-        </Sure>
+        </ConfirmDialog>
     }
     .boxed()
 }

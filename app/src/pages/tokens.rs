@@ -1,21 +1,21 @@
 //! API tokens: the own ones, and for an admin everybody's. Invariant: a token is shown once, in a dialog, and is nowhere else on
 //! the page; one is ended only after a question.
 
-mod make;
+mod create;
 
 use crate::{
     clock::Clock,
     components::{
         badge::Tone,
-        button::Look,
+        button::ButtonVariant,
+        confirm::ConfirmDialog,
         empty::empty_state,
         load::load,
-        sure::Sure,
         table::{Cell, Column, DataTable, Row, RowAction},
         task::Task,
         toast::Toasts,
     },
-    data::{Boxed, Data},
+    data::{Boxed, PageData},
     format,
     pages::{page_head, settings},
     rpc::{self, tokens::TokensPage},
@@ -24,10 +24,10 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action, ClusterId, Timestamp,
-    tokens::{TokenStanding, TokenSummary},
+    tokens::{TokenStatus, TokenSummary},
 };
 
-const OWN: [Column; 7] = [
+const OWN_COLUMNS: [Column; 7] = [
     Column::text("Name"),
     Column::text("Role"),
     Column::text("Clusters"),
@@ -36,7 +36,7 @@ const OWN: [Column; 7] = [
     Column::text("Created"),
     Column::actions(),
 ];
-const EVERYBODYS: [Column; 8] = [
+const ALL_USERS_COLUMNS: [Column; 8] = [
     Column::text("Name"),
     Column::text("Owner"),
     Column::text("Role"),
@@ -48,26 +48,26 @@ const EVERYBODYS: [Column; 8] = [
 ];
 
 /// The names of `ids`; a cluster that is not among those that are seen keeps its id.
-fn cluster_words(ids: &[ClusterId], clusters: &[(ClusterId, String)]) -> String {
+fn cluster_names(ids: &[ClusterId], clusters: &[(ClusterId, String)]) -> String {
     let name = |id: &ClusterId| {
-        let known = clusters.iter().find(|(known, _)| known == id);
-        known.map_or_else(|| id.to_string(), |(_, name)| name.clone())
+        let cluster = clusters.iter().find(|(cluster, _)| cluster == id);
+        cluster.map_or_else(|| id.to_string(), |(_, name)| name.clone())
     };
     ids.iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
-fn end_cell(token: &TokenSummary, now: Timestamp) -> Cell {
-    let Some(end) = token.expires_at else { return Cell::Muted("never".into()) };
-    match token.standing(now) {
-        TokenStanding::Expired => {
-            Cell::Badge { tone: Tone::Bad, text: format!("expired {}", format::ago(now.since(end))) }
+fn expiry_cell(token: &TokenSummary, now: Timestamp) -> Cell {
+    let Some(expires_at) = token.expires_at else { return Cell::Muted("never".into()) };
+    match token.status(now) {
+        TokenStatus::Expired => {
+            Cell::Badge { tone: Tone::Bad, text: format!("expired {}", format::ago(now.since(expires_at))) }
         }
-        TokenStanding::Soon => Cell::Badge { tone: Tone::Risk, text: format::until(end.since(now)) },
-        TokenStanding::Good => Cell::Until(end),
+        TokenStatus::ExpiringSoon => Cell::Badge { tone: Tone::Risk, text: format::until(expires_at.since(now)) },
+        TokenStatus::Valid => Cell::Until(expires_at),
     }
 }
 
-fn row(token: &TokenSummary, owner: bool, clusters: &[(ClusterId, String)], now: Timestamp) -> Row {
+fn row(token: &TokenSummary, show_owner: bool, clusters: &[(ClusterId, String)], now: Timestamp) -> Row {
     let role = if token.destructive {
         Cell::Badge { tone: Tone::Risk, text: format!("{}, destructive", token.role) }
     } else {
@@ -76,21 +76,21 @@ fn row(token: &TokenSummary, owner: bool, clusters: &[(ClusterId, String)], now:
     let clusters = if token.clusters.is_empty() {
         Cell::Muted("all".into())
     } else {
-        Cell::Text(cluster_words(&token.clusters, clusters))
+        Cell::Text(cluster_names(&token.clusters, clusters))
     };
-    let used = match token.last_used {
+    let last_used = match token.last_used {
         None => Cell::Badge { tone: Tone::Quiet, text: "never used".into() },
         Some(at) if token.last_source.is_empty() => Cell::Ago(at),
         Some(at) => Cell::AgoNote { at, note: format!("from {}", token.last_source) },
     };
     let mut cells = vec![Cell::Text(token.name.clone())];
-    cells.extend(owner.then(|| Cell::Text(token.owner.clone())));
+    cells.extend(show_owner.then(|| Cell::Text(token.owner.clone())));
     cells.extend([
         role,
         clusters,
-        end_cell(token, now),
-        used,
-        Cell::AgoNote { at: token.created_at, note: format!("by {}", token.made_by) },
+        expiry_cell(token, now),
+        last_used,
+        Cell::AgoNote { at: token.created_at, note: format!("by {}", token.created_by) },
         Cell::Actions(vec![RowAction { id: "revoke", label: "Revoke…" }]),
     ]);
     Row { key: token.id.to_string(), cells }
@@ -99,23 +99,23 @@ fn row(token: &TokenSummary, owner: bool, clusters: &[(ClusterId, String)], now:
 /// The page.
 #[component]
 pub(crate) fn Tokens() -> AnyView {
-    let data = Data::new(rpc::tokens::tokens);
-    let again = Callback::new(move |()| data.refetch());
+    let data = PageData::new(rpc::tokens::tokens);
+    let reload = Callback::new(move |()| data.refetch());
     view! {
         {page_head("Settings", ().into_any())}
         {settings::tabs()}
         {load(data, move |page: TokensPage| {
-            let choices = make::Choices { clusters: page.clusters.clone(), service_users: page.service_users.clone() };
+            let choices = create::TokenFormOptions { clusters: page.clusters.clone(), service_users: page.service_users.clone() };
             view! {
-                {list(page, again)}
-                {make::panel(choices, again)}
+                {list(page, reload)}
+                {create::panel(choices, reload)}
             }.into_any()
         })}
     }
     .boxed()
 }
 
-fn list(page: TokensPage, again: Callback<()>) -> AnyView {
+fn list(page: TokensPage, reload: Callback<()>) -> AnyView {
     let TokensPage { tokens, clusters, .. } = page;
     if tokens.is_empty() {
         return empty_state(
@@ -124,44 +124,44 @@ fn list(page: TokensPage, again: Callback<()>) -> AnyView {
             ().into_any(),
         );
     }
-    let everybodys = Session::get().may(Action::ManageUsers);
+    let shows_all_users = Session::get().can(Action::ManageUsers);
     let now = untrack(|| Clock::get().now());
-    let rows: Vec<Row> = tokens.iter().map(|token| row(token, everybodys, &clusters, now)).collect();
-    let columns: &'static [Column] = if everybodys { &EVERYBODYS } else { &OWN };
-    let (chosen, open) = (RwSignal::new(None::<TokenSummary>), RwSignal::new(false));
-    let ask = Callback::new(move |(key, _): (String, &'static str)| {
-        chosen.set(tokens.iter().find(|token| token.id.as_str() == key).cloned());
+    let rows: Vec<Row> = tokens.iter().map(|token| row(token, shows_all_users, &clusters, now)).collect();
+    let columns: &'static [Column] = if shows_all_users { &ALL_USERS_COLUMNS } else { &OWN_COLUMNS };
+    let (selected, open) = (RwSignal::new(None::<TokenSummary>), RwSignal::new(false));
+    let confirm_revoke = Callback::new(move |(key, _): (String, &'static str)| {
+        selected.set(tokens.iter().find(|token| token.id.as_str() == key).cloned());
         open.set(true);
     });
     let title = Signal::derive(move || {
-        chosen.with(|token| token.as_ref().map_or(String::new(), |token| format!("Revoke the token {}?", token.name)))
+        selected.with(|token| token.as_ref().map_or(String::new(), |token| format!("Revoke the token {}?", token.name)))
     });
     let (task, toasts) = (Task::new(), Toasts::get());
     let revoke = Callback::new(move |()| {
-        let Some(id) = chosen.with_untracked(|token| token.as_ref().map(|token| token.id.clone())) else { return };
+        let Some(id) = selected.with_untracked(|token| token.as_ref().map(|token| token.id.clone())) else { return };
         task.run(move || {
             let id = id.clone();
             async move {
                 rpc::tokens::revoke_token(id).await?;
-                toasts.say("Token revoked");
+                toasts.show("Token revoked");
                 let _ = open.try_set(false);
-                again.try_run(());
+                reload.try_run(());
                 Ok(())
             }
         });
     });
-    let used = move || {
-        chosen.with(|token| match token.as_ref().and_then(|token| token.last_used) {
+    let last_used_text = move || {
+        selected.with(|token| match token.as_ref().and_then(|token| token.last_used) {
             Some(at) => format!("Last used {}.", format::ago(now.since(at))),
             None => "Never used.".to_owned(),
         })
     };
     view! {
-        <DataTable caption="API tokens" columns=columns rows=rows filter=true on_action=ask/>
-        <Sure open=open title=title yes="Revoke" look=Look::Danger task=task on_yes=revoke>
+        <DataTable caption="API tokens" columns=columns rows=rows filter=true on_action=confirm_revoke/>
+        <ConfirmDialog open=open title=title confirm_label="Revoke" variant=ButtonVariant::Danger task=task on_confirm=revoke>
             <p>"Requests with this token will be rejected and its open streams closed. This cannot be undone."</p>
-            <p class="muted">{move || used()}</p>
-        </Sure>
+            <p class="muted">{move || last_used_text()}</p>
+        </ConfirmDialog>
     }
     .boxed()
 }
@@ -182,7 +182,7 @@ mod tests {
             clusters: Vec::new(),
             destructive: false,
             created_at: NOW,
-            made_by: "anna".into(),
+            created_by: "anna".into(),
             expires_at: None,
             last_used: None,
             last_source: String::new(),
@@ -190,24 +190,26 @@ mod tests {
     }
 
     #[test]
-    fn a_row_says_what_is_over_what_is_soon_and_what_nothing_uses() {
-        let words = |token: TokenSummary| {
+    fn row_marks_expired_expiring_and_unused_tokens() {
+        let cell_texts = |token: TokenSummary| {
             let cells = row(&token, true, &[(ClusterId::from_random([1; 10]), "orders".into())], NOW).cells;
-            assert_eq!(cells.len(), EVERYBODYS.len());
+            assert_eq!(cells.len(), ALL_USERS_COLUMNS.len());
             cells.iter().map(Cell::search_text).collect::<Vec<_>>()
         };
-        assert_eq!(words(token())[..6], ["ci", "ci-bot", "operator", "all", "never", "never used"]);
+        assert_eq!(cell_texts(token())[..6], ["ci", "ci-bot", "operator", "all", "never", "never used"]);
         let day = 86_400_000;
-        let soon = words(TokenSummary { expires_at: Some(NOW.plus_millis(3 * day)), destructive: true, ..token() });
+        let soon =
+            cell_texts(TokenSummary { expires_at: Some(NOW.plus_millis(3 * day)), destructive: true, ..token() });
         assert_eq!((soon[2].as_str(), soon[4].as_str()), ("operator, destructive", "in 3 d"));
-        let over = words(TokenSummary { expires_at: Some(NOW.plus_millis(-2 * day)), ..token() });
-        assert_eq!(over[4], "expired 2 d ago");
-        let narrow = vec![ClusterId::from_random([1; 10]), ClusterId::from_random([9; 10])];
-        let gone = narrow[1].to_string();
-        let used = TokenSummary { clusters: narrow, last_used: Some(NOW), last_source: "10.0.0.7".into(), ..token() };
-        let used = words(used);
-        assert_eq!(used[3], format!("orders, {gone}"));
+        let expired = cell_texts(TokenSummary { expires_at: Some(NOW.plus_millis(-2 * day)), ..token() });
+        assert_eq!(expired[4], "expired 2 d ago");
+        let cluster_ids = vec![ClusterId::from_random([1; 10]), ClusterId::from_random([9; 10])];
+        let unknown_id = cluster_ids[1].to_string();
+        let used =
+            TokenSummary { clusters: cluster_ids, last_used: Some(NOW), last_source: "10.0.0.7".into(), ..token() };
+        let used = cell_texts(used);
+        assert_eq!(used[3], format!("orders, {unknown_id}"));
         assert!(used[5].ends_with("from 10.0.0.7") && used[6].ends_with("by anna"), "{used:?}");
-        assert_eq!(row(&token(), false, &[], NOW).cells.len(), OWN.len());
+        assert_eq!(row(&token(), false, &[], NOW).cells.len(), OWN_COLUMNS.len());
     }
 }

@@ -6,7 +6,7 @@ use super::wire::Wire;
 use crate::{error::AppError, session::SecretInput};
 use leptos::prelude::*;
 #[cfg(feature = "ssr")]
-use quorate_domain::oidc::PasswordsFor;
+use quorate_domain::oidc::PasswordLoginPolicy;
 use quorate_domain::{
     Problem,
     users::{LoginStep, SessionInfo},
@@ -33,16 +33,17 @@ pub(crate) struct LoginOffer {
     /// Only admins log in with a password.
     pub(crate) admins_only: bool,
     /// Why the last login by it failed in this browser.
-    pub(crate) refused: Option<Problem>,
+    #[serde(rename = "refused")]
+    pub(crate) sso_error: Option<Problem>,
 }
 
 /// What there is besides a password.
 #[server(prefix = "/rpc", endpoint = "login_offer", protocol = Wire)]
-pub(crate) async fn other_ways() -> Result<LoginOffer, AppError> {
+pub(crate) async fn login_options() -> Result<LoginOffer, AppError> {
     let context = request()?;
-    let offer = context.console.auth.login_offer().await?;
-    let admins_only = offer.as_ref().is_some_and(|offer| offer.1 == PasswordsFor::Admins);
-    Ok(LoginOffer { button: offer.map(|offer| offer.0), admins_only, refused: context.session.refused().await? })
+    let offer = context.console.auth.sso_login_options().await?;
+    let admins_only = offer.as_ref().is_some_and(|offer| offer.1 == PasswordLoginPolicy::Admins);
+    Ok(LoginOffer { button: offer.map(|offer| offer.0), admins_only, sso_error: context.session.sso_error().await? })
 }
 
 /// Makes the first admin with the one-time code and logs it in.
@@ -50,9 +51,9 @@ pub(crate) async fn other_ways() -> Result<LoginOffer, AppError> {
 pub(crate) async fn redeem_setup(code: SecretInput, name: String, password: SecretInput) -> Result<(), AppError> {
     let context = request()?;
     let code = code.into_secret();
-    let who = context.console.auth.redeem_setup(&code, &name, password.into_secret(), &context.source).await?;
-    context.session.log_in(who).await?;
-    leave_form(crate::routes::ADD_HOSTS);
+    let user = context.console.auth.redeem_setup(&code, &name, password.into_secret(), &context.source).await?;
+    context.session.log_in(user).await?;
+    redirect_form(crate::routes::ADD_HOSTS);
     Ok(())
 }
 
@@ -64,10 +65,11 @@ pub(crate) async fn log_in(
     #[server(default)] next: String,
 ) -> Result<LoginStep, AppError> {
     let context = request()?;
-    let known = context.session.known().await?;
-    let entered = context.console.auth.login(&name, password.into_secret(), &context.source, known.as_ref()).await?;
-    let step = context.enter(entered).await?;
-    leave_form(&crate::routes::after_login(step, &next));
+    let known_browser = context.session.known_browser().await?;
+    let outcome =
+        context.console.auth.login(&name, password.into_secret(), &context.source, known_browser.as_ref()).await?;
+    let step = context.apply_login(outcome).await?;
+    redirect_form(&crate::routes::after_login(step, &next));
     Ok(step)
 }
 
@@ -76,9 +78,9 @@ pub(crate) async fn log_in(
 pub(crate) async fn redeem_invite(code: SecretInput, password: SecretInput) -> Result<LoginStep, AppError> {
     let context = request()?;
     let code = code.into_secret();
-    let entered = context.console.auth.redeem_invite(&code, password.into_secret(), &context.source).await?;
-    let step = context.enter(entered).await?;
-    leave_form(&crate::routes::after_login(step, ""));
+    let outcome = context.console.auth.redeem_invite(&code, password.into_secret(), &context.source).await?;
+    let step = context.apply_login(outcome).await?;
+    redirect_form(&crate::routes::after_login(step, ""));
     Ok(step)
 }
 
@@ -90,7 +92,7 @@ pub(crate) async fn log_out() -> Result<(), AppError> {
         context.console.auth.logout(actor).await?;
     }
     context.session.log_out().await?;
-    leave_form(crate::routes::LOGIN);
+    redirect_form(crate::routes::LOGIN);
     Ok(())
 }
 
@@ -106,7 +108,7 @@ pub(crate) async fn reauthenticate(
         (None, Some(code)) => console.auth.reauthenticate_by_code(&actor, &code).await?,
         (password, code) => console.auth.reauthenticate(&actor, password.unwrap_or_default(), code).await?,
     };
-    request()?.session.reauthenticated(until).await?;
+    request()?.session.set_reauthenticated(until).await?;
     Ok(())
 }
 
@@ -120,6 +122,6 @@ pub(crate) async fn change_password(
 ) -> Result<LoginStep, AppError> {
     let (console, actor) = caller()?;
     let code = code.map(SecretInput::into_secret);
-    let entered = console.auth.change_password(&actor, current.into_secret(), code, new.into_secret()).await?;
-    request()?.enter(entered).await
+    let outcome = console.auth.change_password(&actor, current.into_secret(), code, new.into_secret()).await?;
+    request()?.apply_login(outcome).await
 }

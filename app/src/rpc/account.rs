@@ -12,48 +12,50 @@ use quorate_domain::{SessionId, users};
 #[server(prefix = "/rpc", endpoint = "finish_login", protocol = Wire)]
 pub(crate) async fn finish_login(code: SecretInput, #[server(default)] next: String) -> Result<(), AppError> {
     let context = request()?;
-    let who = context.console.auth.finish_login(&context.halfway()?, &code.into_secret(), &context.source).await?;
-    context.session.log_in(who).await?;
-    leave_form(crate::routes::safe_next(&next));
+    let user =
+        context.console.auth.finish_login(&context.pending_login()?, &code.into_secret(), &context.source).await?;
+    context.session.log_in(user).await?;
+    redirect_form(crate::routes::safe_next(&next));
     Ok(())
 }
 
 /// The second factor to be of a login that is halfway.
 #[server(prefix = "/rpc", endpoint = "begin_enrolment", protocol = Wire)]
-pub(crate) async fn begin_enrolment() -> Result<users::Enrolment, AppError> {
+pub(crate) async fn begin_enrolment() -> Result<users::TotpEnrolment, AppError> {
     let context = request()?;
-    Ok(context.console.auth.enrol_halfway(&context.halfway()?).await?)
+    Ok(context.console.auth.enrol_during_login(&context.pending_login()?).await?)
 }
 
 /// Makes it count and ends the login.
 #[server(prefix = "/rpc", endpoint = "finish_enrolment", protocol = Wire)]
 pub(crate) async fn finish_enrolment(code: SecretInput) -> Result<users::RecoveryCodes, AppError> {
     let context = request()?;
-    let halfway = context.halfway()?;
-    let (who, codes) = context.console.auth.finish_enrolment(&halfway, &code.into_secret(), &context.source).await?;
-    context.session.log_in(who).await?;
+    let pending_login = context.pending_login()?;
+    let (user, codes) =
+        context.console.auth.finish_enrolment(&pending_login, &code.into_secret(), &context.source).await?;
+    context.session.log_in(user).await?;
     Ok(codes)
 }
 
 /// How the own second factor stands.
 #[server(prefix = "/rpc", endpoint = "second_factor", protocol = Wire)]
-pub(crate) async fn second_factor() -> Result<users::SecondFactor, AppError> {
+pub(crate) async fn second_factor() -> Result<users::TwoFactorStatus, AppError> {
     let (console, actor) = caller()?;
     Ok(console.auth.own_second_factor(&actor).await?)
 }
 
 /// The own second factor to be.
 #[server(prefix = "/rpc", endpoint = "enrol", protocol = Wire)]
-pub(crate) async fn enrol() -> Result<users::Enrolment, AppError> {
+pub(crate) async fn enrol() -> Result<users::TotpEnrolment, AppError> {
     let (console, actor) = caller()?;
-    Ok(console.auth.enrol_own(&actor).await?)
+    Ok(console.auth.enrol_own_second_factor(&actor).await?)
 }
 
 /// Makes it count by its first code.
 #[server(prefix = "/rpc", endpoint = "confirm_enrolment", protocol = Wire)]
 pub(crate) async fn confirm_enrolment(code: SecretInput) -> Result<users::RecoveryCodes, AppError> {
     let (console, actor) = caller()?;
-    Ok(console.auth.confirm_own(&actor, &code.into_secret()).await?)
+    Ok(console.auth.confirm_own_second_factor(&actor, &code.into_secret()).await?)
 }
 
 /// Fresh recovery codes.
@@ -74,7 +76,7 @@ pub(crate) async fn remove_second_factor() -> Result<(), AppError> {
 #[server(prefix = "/rpc", endpoint = "own_sessions", protocol = Wire)]
 pub(crate) async fn own_sessions() -> Result<Vec<users::SessionSummary>, AppError> {
     let (console, actor) = caller()?;
-    Ok(console.auth.own_sessions(&actor, request()?.session.listed().as_ref()).await?)
+    Ok(console.auth.own_sessions(&actor, request()?.session.public_id().as_ref()).await?)
 }
 
 /// Ends one of the own sessions, or all others.
@@ -83,7 +85,7 @@ pub(crate) async fn end_own_session(id: Option<SessionId>) -> Result<(), AppErro
     let (console, actor) = caller()?;
     match id {
         Some(id) => console.auth.end_own_session(&actor, &id).await?,
-        None => _ = console.auth.end_other_sessions(&actor, request()?.session.listed().as_ref()).await?,
+        None => _ = console.auth.end_other_sessions(&actor, request()?.session.public_id().as_ref()).await?,
     }
     Ok(())
 }

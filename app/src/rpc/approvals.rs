@@ -15,11 +15,12 @@ use serde::{Deserialize, Serialize};
 
 /// What came of an approval. The API's `ApprovalOutcome` is a tagged enum, whose reader buffers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Approved {
+pub(crate) struct ApprovalResult {
     /// What runs now.
     pub(crate) operation: Option<OperationId>,
     /// The facts moved: nothing was started.
-    pub(crate) moved: bool,
+    #[serde(rename = "moved")]
+    pub(crate) plan_changed: bool,
 }
 
 /// Requests, open ones first; of one cluster or of all.
@@ -47,13 +48,13 @@ pub(crate) async fn check_approval(id: ApprovalId) -> Result<bool, AppError> {
 
 /// Approves somebody else's request.
 #[server(prefix = "/rpc", endpoint = "approve", protocol = Wire)]
-pub(crate) async fn approve(id: ApprovalId, reason: String) -> Result<Approved, AppError> {
+pub(crate) async fn approve(id: ApprovalId, reason: String) -> Result<ApprovalResult, AppError> {
     let (console, actor) = caller()?;
     let permit = console.auth.permit_decision(&actor, &id).await?;
     Ok(match console.operations.approve(&permit, &id, &reason).await? {
-        ApprovalOutcome::Started { operation } => Approved { operation: Some(operation), moved: false },
-        ApprovalOutcome::SwitchedOff => Approved { operation: None, moved: false },
-        ApprovalOutcome::PlanChanged { .. } => Approved { operation: None, moved: true },
+        ApprovalOutcome::Started { operation } => ApprovalResult { operation: Some(operation), plan_changed: false },
+        ApprovalOutcome::SwitchedOff => ApprovalResult { operation: None, plan_changed: false },
+        ApprovalOutcome::PlanChanged { .. } => ApprovalResult { operation: None, plan_changed: true },
     })
 }
 
@@ -77,7 +78,7 @@ pub(crate) async fn withdraw(id: ApprovalId) -> Result<(), AppError> {
 
 /// Switches a cluster's rule on, or asks somebody else to switch it off; that request.
 #[server(prefix = "/rpc", endpoint = "two_person_rule", protocol = Wire)]
-pub(crate) async fn switch_two_persons(
+pub(crate) async fn set_two_person_rule(
     cluster: ClusterId,
     on: bool,
     reason: String,

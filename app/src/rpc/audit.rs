@@ -11,7 +11,7 @@ use quorate_domain::audit::{AuditFilter, AuditPage, AuditVerdict};
 #[server(prefix = "/rpc", endpoint = "audit", protocol = Wire)]
 pub(crate) async fn audit(filter: AuditFilter, before: Option<i64>) -> Result<AuditPage, AppError> {
     let (console, permit) = permitted::<act::ViewAudit>().await?;
-    Ok(console.audit.audit_found(&permit, &filter, before, 100).await?)
+    Ok(console.audit.search_audit(&permit, &filter, before, 100).await?)
 }
 
 /// Whether the whole trail fits together, and an anchor that was kept elsewhere (empty for none) is still in it.

@@ -6,10 +6,10 @@ use super::wire::Wire;
 use crate::{error::AppError, session::SecretInput};
 use leptos::prelude::*;
 #[cfg(feature = "ssr")]
-use quorate_core::Material;
+use quorate_core::RawCredentials;
 use quorate_domain::{
     ClusterId, HostId, SecretId, SnapshotId,
-    cluster::{Capability, ClusterEvent, ClusterView, Reach},
+    cluster::{Capability, ClusterEvent, ClusterView, ConnectionMode},
     config::MemberConfig,
     findings::FindingStatus,
     host_task::HostTask,
@@ -71,7 +71,7 @@ pub(crate) async fn cluster_events(id: ClusterId, before: Option<i64>) -> Result
 
 /// Seals what a cluster that is to be adopted wants from its clients.
 #[server(prefix = "/rpc", endpoint = "keep_credentials", protocol = Wire)]
-pub(crate) async fn keep_credentials(
+pub(crate) async fn store_credentials(
     ca: String,
     certificate: String,
     key: SecretInput,
@@ -80,7 +80,7 @@ pub(crate) async fn keep_credentials(
 ) -> Result<SecretId, AppError> {
     let (console, permit) = permitted::<act::RunDangerous>().await?;
     let (key, password) = (key.into_secret(), password.into_secret());
-    Ok(console.clusters.keep_access(&permit, &Material { ca, certificate, key, user, password }).await?)
+    Ok(console.clusters.store_credentials(&permit, &RawCredentials { ca, certificate, key, user, password }).await?)
 }
 
 /// Credentials from a form. An empty field was not filled in.
@@ -95,10 +95,14 @@ pub(crate) struct NewCredentials {
 
 /// Verifies and saves the connection mode and the credentials.
 #[server(prefix = "/rpc", endpoint = "set_connection", protocol = Wire)]
-pub(crate) async fn set_connection(id: ClusterId, reach: Reach, credentials: NewCredentials) -> Result<(), AppError> {
+pub(crate) async fn set_connection(
+    id: ClusterId,
+    reach: ConnectionMode,
+    credentials: NewCredentials,
+) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
     let NewCredentials { ca, certificate, key, user, password } = credentials;
-    let material = Material { ca, certificate, key: key.into_secret(), user, password: password.into_secret() };
+    let material = RawCredentials { ca, certificate, key: key.into_secret(), user, password: password.into_secret() };
     Ok(console.operations.set_connection(&permit, Some(reach), material).await?)
 }
 
@@ -119,12 +123,12 @@ pub(crate) async fn configurations(id: ClusterId) -> Result<Vec<MemberConfig>, A
 
 /// What is left of a cluster without quorum, read now; `also`: a snapshot that is a way out, whose ever it is.
 #[server(prefix = "/rpc", endpoint = "survivors", protocol = Wire)]
-pub(crate) async fn survivors(id: ClusterId, also: Option<SnapshotId>) -> Result<snapshots::Survivors, AppError> {
+pub(crate) async fn survivors(id: ClusterId, also: Option<SnapshotId>) -> Result<snapshots::SurvivorSummary, AppError> {
     let (console, actor) = caller()?;
-    let about = serde_json::json!({ "cluster": id });
+    let params = serde_json::json!({ "cluster": id });
     let permit = console
         .operations
-        .permit_run(&actor, quorate_domain::operation::OperationKind::RescueCluster.name(), &about)
+        .permit_run(&actor, quorate_domain::operation::OperationKind::RescueCluster.name(), &params)
         .await?;
     Ok(console.operations.survivors(&permit, &id, also.as_ref()).await?)
 }
@@ -140,6 +144,6 @@ pub(crate) async fn patroni(id: ClusterId) -> Result<Vec<PatroniScope>, AppError
 #[server(prefix = "/rpc", endpoint = "forget_cluster", protocol = Wire)]
 pub(crate) async fn forget_cluster(id: ClusterId) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::ForgetClusters>(Scope::Cluster(id)).await?;
-    console.operations.forget_cluster(&permit).await?;
+    console.operations.remove_cluster(&permit).await?;
     Ok(())
 }

@@ -11,19 +11,20 @@ use serde::{Deserialize, Serialize};
 
 /// Copies and where they can go, in one answer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct CopiesPage {
+pub(crate) struct ConsoleBackupsPage {
     /// The copies, and when they are made.
-    pub(crate) copies: console_backup::ConsoleBackups,
+    #[serde(rename = "copies")]
+    pub(crate) backups: console_backup::ConsoleBackups,
     /// All vaults.
     pub(crate) vaults: Vec<snapshots::Vault>,
 }
 
 /// How the copies stand, and where they can go.
 #[server(prefix = "/rpc", endpoint = "console_backups", protocol = Wire)]
-pub(crate) async fn console_backups() -> Result<CopiesPage, AppError> {
+pub(crate) async fn console_backups() -> Result<ConsoleBackupsPage, AppError> {
     let (console, permit) = permitted::<act::ViewSnapshots>().await?;
-    Ok(CopiesPage {
-        copies: console.backups.console_backups(&permit).await?,
+    Ok(ConsoleBackupsPage {
+        backups: console.backups.console_backups(&permit).await?,
         vaults: console.backups.vaults(&permit).await?,
     })
 }

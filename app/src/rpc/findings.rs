@@ -27,9 +27,9 @@ pub(crate) async fn cluster_findings(id: ClusterId) -> Result<Vec<FindingStatus>
 /// Dismisses a code for a cluster, or shows it again.
 #[server(prefix = "/rpc", endpoint = "dismiss_finding", protocol = Wire)]
 pub(crate) async fn dismiss_finding(id: ClusterId, code: FindingCode, dismissed: bool) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::TendClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = permitted_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
     let changed = console.monitoring.change_settings(&permit, |settings| {
-        settings.dismissed.retain(|known| *known != code);
+        settings.dismissed.retain(|existing| *existing != code);
         settings.dismissed.extend(dismissed.then_some(code));
     });
     changed.await?;
@@ -46,7 +46,7 @@ pub(crate) async fn cluster_thresholds(id: ClusterId) -> Result<Thresholds, AppE
 /// Replaces a cluster's thresholds.
 #[server(prefix = "/rpc", endpoint = "set_thresholds", protocol = Wire)]
 pub(crate) async fn set_thresholds(id: ClusterId, values: Thresholds) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::TendClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = permitted_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
     console.monitoring.change_settings(&permit, |settings| settings.thresholds = values).await?;
     Ok(())
 }

@@ -78,7 +78,7 @@ pub(crate) async fn cluster_charts(id: ClusterId, range: MetricRange) -> Result<
 /// Replaces a cluster's labels.
 #[server(prefix = "/rpc", endpoint = "set_labels", protocol = Wire)]
 pub(crate) async fn set_labels(id: ClusterId, labels: Vec<String>) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::TendClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = permitted_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
     console.clusters.set_labels(&permit, &labels).await?;
     Ok(())
 }
@@ -91,18 +91,18 @@ pub(crate) async fn set_maintenance(
     for_minutes: u32,
     reason: String,
 ) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::TendClusters>(Scope::Cluster(id)).await?;
-    let later = |from: Timestamp, minutes: u32| from.plus_millis(i64::from(minutes) * 60_000);
-    let from = later(console.now(), in_minutes);
-    let new = NewMaintenance { from: Some(from), until: later(from, for_minutes), reason };
-    console.clusters.set_maintenance(&permit, new).await?;
+    let (console, permit) = permitted_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
+    let add_minutes = |from: Timestamp, minutes: u32| from.plus_millis(i64::from(minutes) * 60_000);
+    let from = add_minutes(console.now(), in_minutes);
+    let window = NewMaintenance { from: Some(from), until: add_minutes(from, for_minutes), reason };
+    console.clusters.set_maintenance(&permit, window).await?;
     Ok(())
 }
 
 /// Ends a cluster's maintenance.
 #[server(prefix = "/rpc", endpoint = "end_maintenance", protocol = Wire)]
 pub(crate) async fn end_maintenance(id: ClusterId) -> Result<(), AppError> {
-    let (console, permit) = permitted_in::<act::TendClusters>(Scope::Cluster(id)).await?;
+    let (console, permit) = permitted_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
     console.clusters.end_maintenance(&permit).await?;
     Ok(())
 }

@@ -7,8 +7,8 @@ use crate::{error::AppError, session::SecretInput};
 use leptos::prelude::*;
 use quorate_domain::{
     HostCaId, HostId, HostTaskId, SshKeyId,
-    host::{ConsoleKey, Elevation, HostSummary, KeyPlaced, NewHost},
-    host_ca::{HostCa, KnownHostsLines, LinesTaken, NewHostCa},
+    host::{ConsoleKey, Elevation, HostSummary, KeyInstallResult, NewHost},
+    host_ca::{HostCa, KnownHostsImportResult, KnownHostsLines, NewHostCa},
     host_history::HostEvent,
     host_task::HostTask,
     plan::Check,
@@ -28,13 +28,14 @@ pub(crate) struct HostPage {
     /// What happened to it, the newest first.
     pub(crate) events: Vec<HostEvent>,
     /// All hosts by name: one of them may be the way to it.
-    pub(crate) ways: Vec<(HostId, String)>,
+    #[serde(rename = "ways")]
+    pub(crate) jump_hosts: Vec<(HostId, String)>,
     /// All keys by name: its login may be entered with one of them.
     pub(crate) keys: Vec<(SshKeyId, String)>,
 }
 
 /// Ways to a host and keys for its login, by name.
-pub(crate) type Choices = (Vec<(HostId, String)>, Vec<(SshKeyId, String)>);
+pub(crate) type ConnectionOptions = (Vec<(HostId, String)>, Vec<(SshKeyId, String)>);
 
 /// All hosts.
 #[server(prefix = "/rpc", endpoint = "hosts", protocol = Wire)]
@@ -50,14 +51,14 @@ pub(crate) async fn host(id: HostId) -> Result<HostPage, AppError> {
     let host = console.hosts.host(&permit, &id).await?;
     let (checks, tasks) =
         (console.hosts.host_checks(&permit, &id).await?, console.operations.host_tasks(&permit, &id).await?);
-    let (ways, keys) = (console.clusters.host_names(&permit).await?, console.hosts.ssh_key_names(&permit).await?);
-    let events = console.hosts.host_events(&permit, &id, None, super::many_hosts::EVENTS).await?;
-    Ok(HostPage { host, checks, tasks, events, ways, keys })
+    let (jump_hosts, keys) = (console.clusters.host_names(&permit).await?, console.hosts.ssh_key_names(&permit).await?);
+    let events = console.hosts.host_events(&permit, &id, None, super::bulk_hosts::EVENT_PAGE_SIZE).await?;
+    Ok(HostPage { host, checks, tasks, events, jump_hosts, keys })
 }
 
 /// The names of all hosts, and of all keys that hosts are entered with.
 #[server(prefix = "/rpc", endpoint = "host_choices", protocol = Wire)]
-pub(crate) async fn host_choices() -> Result<Choices, AppError> {
+pub(crate) async fn host_choices() -> Result<ConnectionOptions, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
     Ok((console.clusters.host_names(&permit).await?, console.hosts.ssh_key_names(&permit).await?))
 }
@@ -75,7 +76,7 @@ pub(crate) async fn add_hosts(
 
 /// Holds the hosts that wait for trust against known_hosts lines.
 #[server(prefix = "/rpc", endpoint = "paste_known_hosts", protocol = Wire)]
-pub(crate) async fn paste_known_hosts(lines: KnownHostsLines) -> Result<LinesTaken, AppError> {
+pub(crate) async fn paste_known_hosts(lines: KnownHostsLines) -> Result<KnownHostsImportResult, AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
     Ok(console.hosts.paste_known_hosts(&permit, &lines).await?)
 }
@@ -149,7 +150,7 @@ pub(crate) async fn check_host(id: HostId) -> Result<(), AppError> {
 #[server(prefix = "/rpc", endpoint = "forget_host", protocol = Wire)]
 pub(crate) async fn forget_host(id: HostId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    console.hosts.forget_host(&permit, &id).await?;
+    console.hosts.remove_host(&permit, &id).await?;
     Ok(())
 }
 
@@ -157,15 +158,15 @@ pub(crate) async fn forget_host(id: HostId) -> Result<(), AppError> {
 #[server(prefix = "/rpc", endpoint = "forget_host_task", protocol = Wire)]
 pub(crate) async fn forget_host_task(host: HostId, task: HostTaskId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    console.operations.forget_host_task(&permit, &host, &task).await?;
+    console.operations.discard_host_task(&permit, &host, &task).await?;
     Ok(())
 }
 
 /// Puts the console's public key on a host by a password that is used once.
 #[server(prefix = "/rpc", endpoint = "place_ssh_key", protocol = Wire)]
-pub(crate) async fn place_ssh_key(id: HostId, password: SecretInput) -> Result<KeyPlaced, AppError> {
+pub(crate) async fn install_ssh_key(id: HostId, password: SecretInput) -> Result<KeyInstallResult, AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
-    Ok(console.hosts.place_key(&permit, &id, &password.into_secret()).await?)
+    Ok(console.hosts.install_console_key(&permit, &id, &password.into_secret()).await?)
 }
 
 /// The console's public SSH key.
@@ -191,8 +192,8 @@ pub(crate) async fn import_ssh_key(
 ) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
     let (private_key, passphrase) = (private_key.into_secret(), Some(passphrase.into_secret()));
-    let new = quorate_core::hosts::ssh_keys::NewSshKey { name, private_key, passphrase };
-    console.hosts.import_ssh_key(&permit, new).await?;
+    let new_key = quorate_core::hosts::ssh_keys::NewSshKey { name, private_key, passphrase };
+    console.hosts.import_ssh_key(&permit, new_key).await?;
     Ok(())
 }
 

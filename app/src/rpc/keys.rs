@@ -62,7 +62,7 @@ pub(crate) async fn value_diff(cluster: ClusterId, query: keys::DiffQuery) -> Re
 
 /// Two changes of one text brought together, after a lost race.
 #[server(prefix = "/rpc", endpoint = "merge_values", protocol = Wire)]
-pub(crate) async fn merge_values(cluster: ClusterId, query: keys::MergeQuery) -> Result<keys::Merged, AppError> {
+pub(crate) async fn merge_values(cluster: ClusterId, query: keys::MergeQuery) -> Result<keys::MergeResult, AppError> {
     let (console, permit) = permitted_in::<act::ReadValues>(Scope::Cluster(cluster)).await?;
     Ok(console.keys.merge_values(&permit, &query).await?)
 }
@@ -76,26 +76,26 @@ pub(crate) async fn key_history(cluster: ClusterId, query: keys::HistoryQuery) -
 
 /// One key as each member has it.
 #[server(prefix = "/rpc", endpoint = "every_member", protocol = Wire)]
-pub(crate) async fn every_member(cluster: ClusterId, key: keys::Key) -> Result<keys::EveryMember, AppError> {
+pub(crate) async fn read_from_members(cluster: ClusterId, key: keys::Key) -> Result<keys::ReplicationCheck, AppError> {
     let (console, permit) = permitted_in::<act::ReadValues>(Scope::Keys(cluster, key.0)).await?;
-    Ok(console.keys.every_member(&permit).await?)
+    Ok(console.keys.read_key_on_all_members(&permit).await?)
 }
 
 /// Writes a key if it is still as it was seen.
 #[server(prefix = "/rpc", endpoint = "put_key", protocol = Wire)]
-pub(crate) async fn put_key(cluster: ClusterId, put: keys::PutKey) -> Result<keys::EditAnswer, AppError> {
+pub(crate) async fn put_key(cluster: ClusterId, put: keys::PutKey) -> Result<keys::EditResult, AppError> {
     let (console, permit) = permitted_in::<act::WriteKeys>(Scope::Keys(cluster, put.key.0.clone())).await?;
     Ok(console.keys.put_key(&permit, &put).await?)
 }
 
 /// Renames or copies a key.
 #[server(prefix = "/rpc", endpoint = "move_key", protocol = Wire)]
-pub(crate) async fn move_key(cluster: ClusterId, asked: keys::MoveKey) -> Result<keys::EditAnswer, AppError> {
-    let there = Scope::Keys(cluster.clone(), asked.from.0.clone());
+pub(crate) async fn move_key(cluster: ClusterId, asked: keys::MoveKey) -> Result<keys::EditResult, AppError> {
+    let source_scope = Scope::Keys(cluster.clone(), asked.from.0.clone());
     let from = if asked.keep {
-        MovePermit::Copy(permitted_in(there).await?.1)
+        MovePermit::Copy(permitted_in(source_scope).await?.1)
     } else {
-        MovePermit::Rename(permitted_in(there).await?.1)
+        MovePermit::Rename(permitted_in(source_scope).await?.1)
     };
     let (console, to) = permitted_in::<act::WriteKeys>(Scope::Keys(cluster, asked.to.0.clone())).await?;
     Ok(console.keys.move_key(&from, &to, &asked).await?)
@@ -103,14 +103,14 @@ pub(crate) async fn move_key(cluster: ClusterId, asked: keys::MoveKey) -> Result
 
 /// Takes a key away if it is still as it was seen.
 #[server(prefix = "/rpc", endpoint = "delete_key", protocol = Wire)]
-pub(crate) async fn delete_key(cluster: ClusterId, delete: keys::DeleteKey) -> Result<keys::EditAnswer, AppError> {
+pub(crate) async fn delete_key(cluster: ClusterId, delete: keys::DeleteKey) -> Result<keys::EditResult, AppError> {
     let (console, permit) = permitted_in::<act::DeleteKeys>(Scope::Keys(cluster, delete.key.0.clone())).await?;
     Ok(console.keys.delete_key(&permit, &delete).await?)
 }
 
 /// Makes a key what it was.
 #[server(prefix = "/rpc", endpoint = "restore_key", protocol = Wire)]
-pub(crate) async fn restore_key(cluster: ClusterId, restore: keys::RestoreKey) -> Result<keys::EditAnswer, AppError> {
+pub(crate) async fn restore_key(cluster: ClusterId, restore: keys::RestoreKey) -> Result<keys::EditResult, AppError> {
     let (console, permit) = permitted_in::<act::WriteKeys>(Scope::Keys(cluster, restore.key.0.clone())).await?;
     Ok(console.keys.restore_key(&permit, &restore).await?)
 }
@@ -124,7 +124,7 @@ pub(crate) async fn key_undos(cluster: ClusterId) -> Result<Vec<keys::KeyUndo>, 
 
 /// Takes a change back if nobody changed the key since.
 #[server(prefix = "/rpc", endpoint = "undo_edit", protocol = Wire)]
-pub(crate) async fn undo_edit(cluster: ClusterId, id: KeyUndoId) -> Result<keys::EditAnswer, AppError> {
+pub(crate) async fn undo_edit(cluster: ClusterId, id: KeyUndoId) -> Result<keys::EditResult, AppError> {
     let (console, permit) = permitted_in::<act::WriteKeys>(Scope::Cluster(cluster)).await?;
     Ok(console.keys.undo_edit(&permit, &id).await?)
 }
@@ -198,10 +198,11 @@ pub(crate) async fn set_key_rules(user: UserId, rules: Vec<keys::KeyRule>) -> Re
 /// What differs between two clusters, two revisions or two prefixes, a slice at a time.
 #[server(prefix = "/rpc", endpoint = "compare_keys", protocol = Wire)]
 pub(crate) async fn compare_keys(cluster: ClusterId, query: keys::CompareQuery) -> Result<keys::ComparePage, AppError> {
-    let (other, prefix) = query.there(&cluster);
-    let (_, there) = permitted_in::<act::ReadValues>(Scope::Keys(other.clone(), prefix.0.clone())).await?;
-    let (console, here) = permitted_in::<act::ReadValues>(Scope::Keys(cluster.clone(), query.prefix.0.clone())).await?;
-    Ok(console.keys.compare_keys(&here, &there, &query).await?)
+    let (other, prefix) = query.other_side(&cluster);
+    let (_, other_permit) = permitted_in::<act::ReadValues>(Scope::Keys(other.clone(), prefix.0.clone())).await?;
+    let (console, permit) =
+        permitted_in::<act::ReadValues>(Scope::Keys(cluster.clone(), query.prefix.0.clone())).await?;
+    Ok(console.keys.compare_keys(&permit, &other_permit, &query).await?)
 }
 
 /// Files of keys that the console keeps, newest first.
@@ -235,9 +236,9 @@ pub(crate) async fn import_diff(
 
 /// Drops a kept file before its time is over.
 #[server(prefix = "/rpc", endpoint = "drop_key_file", protocol = Wire)]
-pub(crate) async fn drop_key_file(cluster: ClusterId, file: KeyFileId) -> Result<(), AppError> {
+pub(crate) async fn delete_key_file(cluster: ClusterId, file: KeyFileId) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::WriteKeys>(Scope::Cluster(cluster)).await?;
-    console.keys.drop_key_file(&permit, &file).await?;
+    console.keys.delete_key_file(&permit, &file).await?;
     Ok(())
 }
 
@@ -247,15 +248,15 @@ pub(crate) async fn compare_values(
     cluster: ClusterId,
     query: keys::CompareValueQuery,
 ) -> Result<keys::ValueDiff, AppError> {
-    let (other, key) = query.there(&cluster);
-    let (_, there) = permitted_in::<act::ReadValues>(Scope::Keys(other.clone(), key.0.clone())).await?;
-    let (console, here) = permitted_in::<act::ReadValues>(Scope::Keys(cluster.clone(), query.key.0.clone())).await?;
-    Ok(console.keys.compare_values(&here, &there, &query).await?.prefer_yaml())
+    let (other, key) = query.other_side(&cluster);
+    let (_, other_permit) = permitted_in::<act::ReadValues>(Scope::Keys(other.clone(), key.0.clone())).await?;
+    let (console, permit) = permitted_in::<act::ReadValues>(Scope::Keys(cluster.clone(), query.key.0.clone())).await?;
+    Ok(console.keys.compare_values(&permit, &other_permit, &query).await?.prefer_yaml())
 }
 
 /// Clusters to whose keys some could be copied: ids and names.
 #[server(prefix = "/rpc", endpoint = "copy_targets", protocol = Wire)]
 pub(crate) async fn copy_targets() -> Result<Vec<(ClusterId, String)>, AppError> {
     let (console, permit) = permitted::<act::ViewClusters>().await?;
-    Ok(console.keys.clusters_to_write(&permit).await?)
+    Ok(console.keys.writable_clusters(&permit).await?)
 }

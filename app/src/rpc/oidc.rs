@@ -27,10 +27,10 @@ pub(crate) async fn set_single_sign_on(
 
 /// Asks the provider whether a login could work; changes nothing.
 #[server(prefix = "/rpc", endpoint = "try_single_sign_on", protocol = Wire)]
-pub(crate) async fn try_single_sign_on(
+pub(crate) async fn test_single_sign_on(
     settings: oidc::OidcSettings,
     client_secret: Option<SecretInput>,
-) -> Result<oidc::OidcTried, AppError> {
+) -> Result<oidc::OidcTestResult, AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
-    Ok(console.auth.try_oidc(&permit, settings, client_secret.map(SecretInput::into_secret)).await?)
+    Ok(console.auth.test_oidc(&permit, settings, client_secret.map(SecretInput::into_secret)).await?)
 }

@@ -9,7 +9,7 @@ use leptos::prelude::*;
 use quorate_domain::plan::StartOutcome;
 use quorate_domain::{
     ApprovalId, ClusterId, OperationId,
-    operation::{Choice, OperationDetail, OperationSummary},
+    operation::{OperationAction, OperationDetail, OperationSummary},
     plan::{PlanRequest, PlanView, StartRequest},
 };
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 /// What came of a start: one of the three. The API's `StartOutcome` is a tagged enum, whose reader buffers and so would
 /// compile the reader of a whole plan once more.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Default)]
-pub(crate) struct Started {
+pub(crate) struct StartResult {
     /// It runs.
     pub(crate) operation: Option<OperationId>,
     /// Nothing runs: somebody else has to approve it first.
@@ -36,13 +36,13 @@ pub(crate) async fn plan(plan: PlanRequest) -> Result<PlanView, AppError> {
 
 /// Starts what was reviewed, or answers the plan as it is now.
 #[server(prefix = "/rpc", endpoint = "start", protocol = Wire)]
-pub(crate) async fn start(start: StartRequest) -> Result<Started, AppError> {
+pub(crate) async fn start(start: StartRequest) -> Result<StartResult, AppError> {
     let (console, actor) = caller()?;
     let permit = console.operations.permit_run(&actor, &start.kind, &start.params).await?;
     Ok(match console.operations.start(&permit, start).await? {
-        StartOutcome::Started { operation } => Started { operation: Some(operation), ..Started::default() },
-        StartOutcome::Requested { request } => Started { request: Some(request), ..Started::default() },
-        StartOutcome::PlanChanged { plan } => Started { changed: Some(*plan), ..Started::default() },
+        StartOutcome::Started { operation } => StartResult { operation: Some(operation), ..StartResult::default() },
+        StartOutcome::Requested { request } => StartResult { request: Some(request), ..StartResult::default() },
+        StartOutcome::PlanChanged { plan } => StartResult { changed: Some(*plan), ..StartResult::default() },
     })
 }
 
@@ -50,7 +50,7 @@ pub(crate) async fn start(start: StartRequest) -> Result<Started, AppError> {
 #[server(prefix = "/rpc", endpoint = "operations", protocol = Wire)]
 pub(crate) async fn operations(cluster: Option<ClusterId>) -> Result<Vec<OperationSummary>, AppError> {
     let (console, permit) = permitted::<act::ViewOperations>().await?;
-    Ok(console.operations.operations(&permit, cluster, None, quorate_core::operations::LIST_MAX).await?)
+    Ok(console.operations.operations(&permit, cluster, None, quorate_core::operations::MAX_LISTED).await?)
 }
 
 /// One operation in full.
@@ -63,7 +63,7 @@ pub(crate) async fn operation(id: OperationId) -> Result<OperationDetail, AppErr
 
 /// Cancels, retries, skips, undoes or hands over.
 #[server(prefix = "/rpc", endpoint = "steer", protocol = Wire)]
-pub(crate) async fn steer(id: OperationId, choice: Choice) -> Result<OperationSummary, AppError> {
+pub(crate) async fn apply_action(id: OperationId, choice: OperationAction) -> Result<OperationSummary, AppError> {
     let (console, actor) = caller()?;
-    Ok(console.operations.steer(&actor, &id, choice).await?)
+    Ok(console.operations.apply_action(&actor, &id, choice).await?)
 }

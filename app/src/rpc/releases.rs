@@ -9,8 +9,8 @@ use quorate_domain::version::Version;
 
 /// Which of the offered versions a source holds.
 #[server(prefix = "/rpc", endpoint = "versions_held", protocol = Wire)]
-pub(crate) async fn versions_held(download_url: String) -> Result<Vec<Version>, AppError> {
+pub(crate) async fn available_versions(download_url: String) -> Result<Vec<Version>, AppError> {
     let (console, permit) = permitted::<act::RunDangerous>().await?;
     let offers = console.hosts.offered_versions(&permit, &download_url).await?;
-    Ok(offers.into_iter().filter(|offer| offer.held).map(|offer| offer.version).collect())
+    Ok(offers.into_iter().filter(|offer| offer.available).map(|offer| offer.version).collect())
 }

@@ -10,7 +10,7 @@ use quorate_domain::{ClusterId, ScheduleId, SnapshotId, VaultId, snapshots};
 use serde::{Deserialize, Serialize};
 
 /// How many snapshots a page of them has.
-pub(crate) const PAGE: u32 = 50;
+pub(crate) const PAGE_SIZE: u32 = 50;
 
 /// The backups of a cluster in one answer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ pub(crate) async fn backups(cluster: ClusterId) -> Result<BackupPage, AppError> 
     Ok(BackupPage {
         health: console.backups.backup_health(&permit).await?,
         schedules: console.backups.schedules(&permit).await?,
-        snapshots: console.backups.snapshots(&permit, &filter, PAGE).await?,
+        snapshots: console.backups.snapshots(&permit, &filter, PAGE_SIZE).await?,
         vaults: console.backups.vaults(&permit).await?,
     })
 }
@@ -54,7 +54,7 @@ pub(crate) async fn list_snapshots(
 ) -> Result<Vec<snapshots::Snapshot>, AppError> {
     let (console, permit) = permitted::<act::ViewSnapshots>().await?;
     let filter = quorate_core::SnapshotFilter { cluster, state, after, ..Default::default() };
-    Ok(console.backups.snapshots(&permit, &filter, PAGE).await?)
+    Ok(console.backups.snapshots(&permit, &filter, PAGE_SIZE).await?)
 }
 
 /// One snapshot.
@@ -66,7 +66,7 @@ pub(crate) async fn snapshot(id: SnapshotId) -> Result<snapshots::Snapshot, AppE
 
 /// What lies beside a snapshot in its vault.
 #[server(prefix = "/rpc", endpoint = "snapshot_bundle", protocol = Wire)]
-pub(crate) async fn snapshot_bundle(id: SnapshotId) -> Result<snapshots::Bundle, AppError> {
+pub(crate) async fn snapshot_bundle(id: SnapshotId) -> Result<snapshots::SnapshotBundle, AppError> {
     let (console, permit) = permitted_snapshot::<act::ReadSnapshots>(&id).await?;
     Ok(console.backups.snapshot_bundle(&permit, &id).await?)
 }

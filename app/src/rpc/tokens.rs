@@ -32,9 +32,15 @@ pub(crate) struct TokensPage {
 #[server(prefix = "/rpc", endpoint = "tokens", protocol = Wire)]
 pub(crate) async fn tokens() -> Result<TokensPage, AppError> {
     let (console, permit) = permitted::<act::ManageOwnTokens>().await?;
-    let (_, view) = permitted::<act::ViewClusters>().await?;
-    let clusters = console.clusters.fleet(&view).await?.into_iter().map(|view| (view.id, view.name)).collect();
-    let service_users = console.auth.service_users_to_equip(&permit).await?;
+    let (_, cluster_access) = permitted::<act::ViewClusters>().await?;
+    let clusters = console
+        .clusters
+        .fleet(&cluster_access)
+        .await?
+        .into_iter()
+        .map(|cluster_access| (cluster_access.id, cluster_access.name))
+        .collect();
+    let service_users = console.auth.service_accounts_for_tokens(&permit).await?;
     Ok(TokensPage { tokens: console.auth.tokens(&permit).await?, clusters, service_users })
 }
 

@@ -6,7 +6,7 @@ use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
 use quorate_domain::{
-    Role, RoleIn, SessionId, UserId,
+    Role, RoleAssignment, SessionId, UserId,
     users::{LoginPolicy, OneTimeCode, SessionSummary, UserSummary},
 };
 use serde::{Deserialize, Serialize};
@@ -27,7 +27,7 @@ pub(crate) struct UsersPage {
 pub(crate) async fn users() -> Result<UsersPage, AppError> {
     let (console, permit) = permitted::<act::ViewUsers>().await?;
     let (users, policy) = (console.auth.users(&permit).await?, console.auth.login_policy(&permit).await?);
-    let sessions = console.auth.sessions(&permit, None, request()?.session.listed().as_ref()).await?;
+    let sessions = console.auth.sessions(&permit, None, request()?.session.public_id().as_ref()).await?;
     Ok(UsersPage { users, policy, sessions })
 }
 
@@ -40,7 +40,7 @@ pub(crate) async fn set_login_policy(policy: LoginPolicy) -> Result<(), AppError
 
 /// Gives a user roles of its own in single clusters; its sessions end.
 #[server(prefix = "/rpc", endpoint = "set_cluster_roles", protocol = Wire)]
-pub(crate) async fn set_cluster_roles(user: UserId, roles: Vec<RoleIn>) -> Result<(), AppError> {
+pub(crate) async fn set_cluster_roles(user: UserId, roles: Vec<RoleAssignment>) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
     Ok(console.auth.set_cluster_roles(&permit, &user, &roles).await?)
 }
@@ -63,7 +63,7 @@ pub(crate) async fn reset_second_factor(user: UserId) -> Result<(), AppError> {
 #[server(prefix = "/rpc", endpoint = "sessions", protocol = Wire)]
 pub(crate) async fn sessions(user: UserId) -> Result<Vec<SessionSummary>, AppError> {
     let (console, permit) = permitted::<act::ViewUsers>().await?;
-    Ok(console.auth.sessions(&permit, Some(&user), request()?.session.listed().as_ref()).await?)
+    Ok(console.auth.sessions(&permit, Some(&user), request()?.session.public_id().as_ref()).await?)
 }
 
 /// Ends a session of a user, or all of them.
@@ -88,7 +88,7 @@ pub(crate) async fn invite_user(name: String, role: Role) -> Result<OneTimeCode,
 #[server(prefix = "/rpc", endpoint = "add_service_user", protocol = Wire)]
 pub(crate) async fn add_service_user(name: String, role: Role) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
-    console.auth.add_service_user(&permit, &name, role).await?;
+    console.auth.add_service_account(&permit, &name, role).await?;
     Ok(())
 }
 

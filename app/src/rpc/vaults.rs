@@ -56,7 +56,7 @@ pub(crate) async fn delete_vault(id: VaultId) -> Result<(), AppError> {
 
 /// Writes, reads and deletes a probe; what is wrong stands in `problem`.
 #[server(prefix = "/rpc", endpoint = "try_vault", protocol = Wire)]
-pub(crate) async fn try_vault(id: VaultId) -> Result<snapshots::Vault, AppError> {
+pub(crate) async fn test_vault(id: VaultId) -> Result<snapshots::Vault, AppError> {
     let (console, permit) = permitted::<act::ManageSnapshots>().await?;
-    Ok(console.backups.try_vault(&permit, &id).await?)
+    Ok(console.backups.test_vault(&permit, &id).await?)
 }

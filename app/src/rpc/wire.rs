@@ -24,7 +24,7 @@ use wasm_bindgen_futures::JsFuture;
 /// The protocol.
 pub(crate) struct Wire;
 
-type Answer = Pin<Box<dyn Future<Output = Result<Value, AppError>> + Send>>;
+type ResponseFuture = Pin<Box<dyn Future<Output = Result<Value, AppError>> + Send>>;
 
 impl<I, O, C, S> Protocol<I, O, C, S, AppError> for Wire
 where
@@ -43,8 +43,8 @@ where
         F: Fn(I) -> Fut + Send,
         Fut: Future<Output = Result<O, AppError>> + Send,
     {
-        let form = request.to_content_type().is_some_and(|kind| kind.contains("x-www-form-urlencoded"));
-        if form {
+        let is_form = request.to_content_type().is_some_and(|kind| kind.contains("x-www-form-urlencoded"));
+        if is_form {
             <Http<PostUrl, Json> as Protocol<I, O, C, S, AppError>>::run_server(request, server_fn).await
         } else {
             <Http<Json, Json> as Protocol<I, O, C, S, AppError>>::run_server(request, server_fn).await
@@ -53,49 +53,49 @@ where
 
     async fn run_client(path: &str, input: I) -> Result<O, AppError> {
         let body = serde_json::to_string(&input)
-            .map_err(|error| broken(ServerFnErrorErr::Serialization(error.to_string())))?;
-        let answer = post(path.to_owned(), body).await?;
-        json::read(answer).ok_or_else(unreadable)
+            .map_err(|error| to_app_error(ServerFnErrorErr::Serialization(error.to_string())))?;
+        let response = post(path.to_owned(), body).await?;
+        json::from_value(response).ok_or_else(decode_error)
     }
 }
 
-fn broken(error: ServerFnErrorErr) -> AppError {
+fn to_app_error(error: ServerFnErrorErr) -> AppError {
     AppError::from_server_fn_error(error)
 }
 
 /// An answer that this page does not understand.
-pub(crate) fn unreadable() -> AppError {
-    broken(ServerFnErrorErr::Deserialization(String::new()))
+pub(crate) fn decode_error() -> AppError {
+    to_app_error(ServerFnErrorErr::Deserialization(String::new()))
 }
 
 /// No answer, because nobody was reached.
-pub(crate) fn unreached() -> AppError {
-    broken(ServerFnErrorErr::Request(String::new()))
+pub(crate) fn network_error() -> AppError {
+    to_app_error(ServerFnErrorErr::Request(String::new()))
 }
 
 /// The answer to a request, or the problem that it is.
-pub(crate) fn answered<T: DeserializeOwned>(ok: bool, text: &str) -> Result<T, AppError> {
-    json::read(answer(ok, text)?).ok_or_else(unreadable)
+pub(crate) fn decode_response<T: DeserializeOwned>(ok: bool, text: &str) -> Result<T, AppError> {
+    json::from_value(parse_response(ok, text)?).ok_or_else(decode_error)
 }
 
-fn answer(ok: bool, text: &str) -> Result<Value, AppError> {
-    let value = json::value(text).ok_or_else(unreadable)?;
-    if ok { Ok(value) } else { Err(AppError(json::read(value).ok_or_else(unreadable)?)) }
+fn parse_response(ok: bool, text: &str) -> Result<Value, AppError> {
+    let value = json::parse(text).ok_or_else(decode_error)?;
+    if ok { Ok(value) } else { Err(AppError(json::from_value(value).ok_or_else(decode_error)?)) }
 }
 
 /// Sends a request and reads the answer as JSON.
-fn post(path: String, body: String) -> Answer {
+fn post(path: String, body: String) -> ResponseFuture {
     Box::pin(SendWrapper::new(async move {
-        let unreached = |_: JsValue| unreached();
+        let on_error = |_: JsValue| network_error();
         let init = web_sys::RequestInit::new();
         init.set_method("POST");
         init.set_body(&body.into());
-        let headers = web_sys::Headers::new().map_err(unreached)?;
-        headers.set("content-type", "application/json").map_err(unreached)?;
+        let headers = web_sys::Headers::new().map_err(on_error)?;
+        headers.set("content-type", "application/json").map_err(on_error)?;
         init.set_headers(&headers);
-        let response = JsFuture::from(window().fetch_with_str_and_init(&path, &init)).await.map_err(unreached)?;
-        let response: web_sys::Response = response.dyn_into().map_err(unreached)?;
-        let text = JsFuture::from(response.text().map_err(unreached)?).await.map_err(unreached)?;
-        answer(response.ok(), &text.as_string().ok_or_else(unreadable)?)
+        let response = JsFuture::from(window().fetch_with_str_and_init(&path, &init)).await.map_err(on_error)?;
+        let response: web_sys::Response = response.dyn_into().map_err(on_error)?;
+        let text = JsFuture::from(response.text().map_err(on_error)?).await.map_err(on_error)?;
+        parse_response(response.ok(), &text.as_string().ok_or_else(decode_error)?)
     }))
 }

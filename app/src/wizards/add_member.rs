@@ -3,14 +3,17 @@
 use crate::{
     components::{
         field::CheckBox,
-        host_choice::{HostChoice, left_behind},
+        host_choice::{HostPicker, orphaned_hosts},
         load::load,
         task::Task,
     },
     data::{Boxed, memo},
     format,
     pages::page_head,
-    wizards::{SourceFields, ask, asked, cluster_and_hosts, form_end, request, stages, trimmed},
+    wizards::{
+        SourceFields, cluster_and_hosts, form_footer, plan_request, query_param, request_plan, trim_member,
+        wizard_stages,
+    },
 };
 use leptos::prelude::*;
 use quorate_domain::{
@@ -26,7 +29,7 @@ use quorate_domain::{
 /// The page.
 #[component]
 pub(crate) fn AddMember() -> AnyView {
-    let host = asked("host");
+    let host = query_param("host");
     view! {
         {page_head("Add members", ().into_any())}
         {load(cluster_and_hosts(), move |(view, hosts)| wizard(&view, hosts, &host))}
@@ -36,10 +39,10 @@ pub(crate) fn AddMember() -> AnyView {
 
 /// What was typed.
 #[derive(Clone, Copy)]
-struct Form {
+struct AddMemberForm {
     params: StoredValue<AddMemberParams>,
     voters: usize,
-    choice: HostChoice,
+    picker: HostPicker,
     source: SourceFields,
     learner: RwSignal<bool>,
     restart: RwSignal<bool>,
@@ -47,37 +50,37 @@ struct Form {
 }
 
 /// `wanted` is the host ID in the link, if any. That host is selected and its plan is requested immediately.
-fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, wanted: &str) -> AnyView {
+fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, host_id: &str) -> AnyView {
     let (plan, task) = (RwSignal::new(None), Task::new());
-    let freed = left_behind(view, &hosts);
-    let selected = hosts.iter().find(|host| host.id.as_str() == wanted).map(|host| InstallMember {
+    let reusable = orphaned_hosts(view, &hosts);
+    let selected = hosts.iter().find(|host| host.id.as_str() == host_id).map(|host| InstallMember {
         host: host.id.clone(),
         name: host.name.clone(),
         address: String::new(),
     });
-    let form = Form {
+    let form = AddMemberForm {
         params: StoredValue::new(AddMemberParams::new(view.id.clone(), [])),
         voters: view.members.iter().filter(|m| m.role == MemberRole::Voter).count(),
-        choice: HostChoice::new(hosts, task, usize::MAX, freed),
+        picker: HostPicker::new(hosts, task, usize::MAX, reusable),
         source: SourceFields::for_new_members(),
         learner: RwSignal::new(false),
         restart: RwSignal::new(false),
         task,
     };
     if let Some(member) = selected {
-        form.choice.members.set(vec![member]);
+        form.picker.members.set(vec![member]);
         Effect::new(move |_| {
-            ask(task, request(OperationKind::AddMember, &form.params()), plan);
+            request_plan(task, plan_request(OperationKind::AddMember, &form.params()), plan);
         });
     }
     let name = view.name.clone();
-    stages(plan, "Add", move || form_view(form, plan, &name))
+    wizard_stages(plan, "Add", move || form_view(form, plan, &name))
 }
 
-impl Form {
+impl AddMemberForm {
     fn params(self) -> AddMemberParams {
         AddMemberParams {
-            members: self.choice.members.with_untracked(|m| m.iter().map(trimmed).collect()),
+            members: self.picker.members.with_untracked(|m| m.iter().map(trim_member).collect()),
             source: self.source.source(),
             download_url: self.source.download_url(),
             leave_as_learner: self.learner.get_untracked(),
@@ -88,47 +91,53 @@ impl Form {
 }
 
 /// What the votes will be with `new` more: "5 voters after this change: 3 needed for a quorum, can lose 2."
-fn votes(voters: usize, new: usize, learners: bool) -> String {
-    let has = format::plural(voters, "voter");
-    match (new, learners) {
-        (0, _) => format!("Currently {has}, can lose {}.", Tolerance::of(voters, voters).can_lose()),
-        (_, true) => format!("Still {has}: learners do not vote."),
+fn quorum_summary(voters: usize, added: usize, learners: bool) -> String {
+    let current = format::plural(voters, "voter");
+    match (added, learners) {
+        (0, _) => format!("Currently {current}, can lose {}.", Tolerance::new(voters, voters).can_lose()),
+        (_, true) => format!("Still {current}: learners do not vote."),
         (n, false) => {
-            let all = voters + n;
-            let lose = Tolerance::of(all, all).can_lose();
-            let even =
-                if all.is_multiple_of(2) { " An even number of voters does not improve fault tolerance." } else { "" };
-            format!("{all} voters after this change: {} needed for a quorum, can lose {lose}.{even}", quorum(all))
+            let total = voters + n;
+            let can_lose = Tolerance::new(total, total).can_lose();
+            let even_note = if total.is_multiple_of(2) {
+                " An even number of voters does not improve fault tolerance."
+            } else {
+                ""
+            };
+            format!(
+                "{total} voters after this change: {} needed for a quorum, can lose {can_lose}.{even_note}",
+                quorum(total)
+            )
         }
     }
 }
 
-fn form_view(form: Form, plan: RwSignal<Option<PlanView>>, cluster: &str) -> AnyView {
-    let t = form.task;
-    let words = memo(move || votes(form.voters, form.choice.members.with(Vec::len), form.learner.get()));
+fn form_view(form: AddMemberForm, plan: RwSignal<Option<PlanView>>, cluster: &str) -> AnyView {
+    let task = form.task;
+    let summary = memo(move || quorum_summary(form.voters, form.picker.members.with(Vec::len), form.learner.get()));
     let legend = format!("Hosts to add to {cluster}");
     view! {
         <form
             class="form wizard"
             on:submit=move |event| {
                 event.prevent_default();
-                ask(t, request(OperationKind::AddMember, &form.params()), plan);
+                request_plan(task, plan_request(OperationKind::AddMember, &form.params()), plan);
             }
         >
             <section class="panel" aria-label="Hosts">
                 <h2>{legend}</h2>
-                {form.choice.view("New members")}
-                <p class="muted" role="status">{move || words.get()}</p>
+                {form.picker.view("New members")}
+                <p class="muted" role="status">{move || summary.get()}</p>
             </section>
             <section class="panel" aria-label="Options">
                 <h2>"Options"</h2>
                 <p class="muted">"Each new member copies the version, settings and layout of an existing member. It joins as a learner and is \
                  promoted when it has caught up."</p>
-                {form.source.view(t)}
+                {form.source.view(task)}
                 <CheckBox label="Leave as learner" name="learner" value=form.learner/>
                 <CheckBox label="Restart the other members afterwards, one at a time" name="restart" value=form.restart/>
             </section>
-            {form_end(t)}
+            {form_footer(task)}
         </form>
     }
     .boxed()
@@ -139,11 +148,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_votes_to_come_are_said_before_anything_is_planned() {
-        assert_eq!(votes(3, 0, false), "Currently 3 voters, can lose 1.");
-        assert_eq!(votes(1, 0, false), "Currently 1 voter, can lose 0.");
-        assert_eq!(votes(3, 2, false), "5 voters after this change: 3 needed for a quorum, can lose 2.");
-        assert!(votes(3, 1, false).contains("3 needed for a quorum, can lose 1. An even number"));
-        assert!(votes(3, 1, true).contains("do not vote"));
+    fn summarizes_the_quorum_after_adding_members() {
+        assert_eq!(quorum_summary(3, 0, false), "Currently 3 voters, can lose 1.");
+        assert_eq!(quorum_summary(1, 0, false), "Currently 1 voter, can lose 0.");
+        assert_eq!(quorum_summary(3, 2, false), "5 voters after this change: 3 needed for a quorum, can lose 2.");
+        assert!(quorum_summary(3, 1, false).contains("3 needed for a quorum, can lose 1. An even number"));
+        assert!(quorum_summary(3, 1, true).contains("do not vote"));
     }
 }

@@ -7,7 +7,7 @@ use crate::{
         load::load,
         task::Task,
     },
-    data::{Boxed, Data},
+    data::{Boxed, PageData},
     error::AppError,
     pages::page_head,
     rpc,
@@ -19,7 +19,7 @@ use quorate_domain::{Problem, adopt::AdoptParams, host::HostSummary, operation::
 /// The page.
 #[component]
 pub(crate) fn AdoptCluster() -> AnyView {
-    let hosts = Data::new(rpc::hosts::hosts);
+    let hosts = PageData::new(rpc::hosts::hosts);
     view! {
         {page_head("Adopt a cluster", ().into_any())}
         {load(hosts, wizard)}
@@ -29,17 +29,17 @@ pub(crate) fn AdoptCluster() -> AnyView {
 
 fn wizard(hosts: Vec<HostSummary>) -> AnyView {
     let plan = RwSignal::new(None);
-    let form = Form::new();
-    super::stages(plan, "Adopt", move || view(form, &hosts, plan))
+    let form = AdoptForm::new();
+    super::wizard_stages(plan, "Adopt", move || form_view(form, &hosts, plan))
 }
 
 /// What was typed, field by field.
 #[derive(Clone, Copy)]
-struct Form {
+struct AdoptForm {
     name: RwSignal<String>,
     endpoint: RwSignal<String>,
     host: RwSignal<String>,
-    reach: RwSignal<String>,
+    connection_mode: RwSignal<String>,
     ca: RwSignal<String>,
     certificate: RwSignal<String>,
     key: RwSignal<String>,
@@ -50,7 +50,7 @@ struct Form {
 
 /// The same, as it is when the button is pressed.
 #[derive(Clone)]
-struct Draft {
+struct AdoptDraft {
     params: AdoptParams,
     ca: String,
     certificate: String,
@@ -59,21 +59,21 @@ struct Draft {
     password: String,
 }
 
-impl Draft {
+impl AdoptDraft {
     /// Whether there is anything to seal.
     fn has_secrets(&self) -> bool {
         [&self.ca, &self.certificate, &self.key, &self.user, &self.password].iter().any(|text| !text.trim().is_empty())
     }
 }
 
-impl Form {
+impl AdoptForm {
     fn new() -> Self {
         let empty = || RwSignal::new(String::new());
         Self {
             name: empty(),
             endpoint: empty(),
             host: empty(),
-            reach: RwSignal::new("direct".into()),
+            connection_mode: RwSignal::new("direct".into()),
             ca: empty(),
             certificate: empty(),
             key: empty(),
@@ -83,14 +83,14 @@ impl Form {
         }
     }
 
-    fn draft(self) -> Draft {
+    fn draft(self) -> AdoptDraft {
         let text = |signal: RwSignal<String>| signal.read_untracked().trim().to_owned();
-        Draft {
+        AdoptDraft {
             params: AdoptParams {
                 name: text(self.name),
                 endpoint: text(self.endpoint),
                 host: text(self.host).parse().ok(),
-                reach: super::reach(&self.reach.read_untracked()),
+                reach: super::parse_connection_mode(&self.connection_mode.read_untracked()),
                 access: None,
             },
             ca: text(self.ca),
@@ -108,35 +108,35 @@ impl Form {
         self.task.run(move || {
             let draft = draft.clone();
             async move {
-                let wrong = draft.params.validate();
-                if !wrong.is_empty() {
-                    return Err(AppError(Problem::invalid(wrong)));
+                let errors = draft.params.validate();
+                if !errors.is_empty() {
+                    return Err(AppError(Problem::invalid(errors)));
                 }
                 let mut params = draft.params.clone();
                 if draft.has_secrets() {
-                    let Draft { ca, certificate, key, user, password, .. } = draft;
+                    let AdoptDraft { ca, certificate, key, user, password, .. } = draft;
                     let (key, password) = (SecretInput::new(key), SecretInput::new(password));
-                    params.access = Some(rpc::clusters::keep_credentials(ca, certificate, key, user, password).await?);
+                    params.access = Some(rpc::clusters::store_credentials(ca, certificate, key, user, password).await?);
                 }
-                let request = super::request(OperationKind::AdoptCluster, &params);
+                let request = super::plan_request(OperationKind::AdoptCluster, &params);
                 let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
-                let answer = rpc::operations::plan(request).await?;
+                let response = rpc::operations::plan(request).await?;
                 // The page may be gone by now.
-                let _ = plan.try_set(Some(answer));
+                let _ = plan.try_set(Some(response));
                 Ok(())
             }
         });
     }
 }
 
-fn view(form: Form, hosts: &[HostSummary], plan: RwSignal<Option<PlanView>>) -> AnyView {
-    let t = form.task;
+fn form_view(form: AdoptForm, hosts: &[HostSummary], plan: RwSignal<Option<PlanView>>) -> AnyView {
+    let task = form.task;
     let mut choices = vec![super::option("", "None: use the endpoint")];
     choices.extend(hosts.iter().map(|host| super::option(host.id.as_str(), &host.name)));
-    let reach = super::reach_options();
+    let connection_modes = super::connection_options();
     let secrets = ["ca", "certificate", "key", "user", "password"];
-    let folded = Signal::derive(move || {
-        t.problem.with(|p| p.as_ref().is_some_and(|p| secrets.iter().any(|field| p.message_for(field).is_some())))
+    let has_credential_error = Signal::derive(move || {
+        task.problem.with(|p| p.as_ref().is_some_and(|p| secrets.iter().any(|field| p.message_for(field).is_some())))
     });
     view! {
         <form
@@ -150,24 +150,24 @@ fn view(form: Form, hosts: &[HostSummary], plan: RwSignal<Option<PlanView>>) -> 
              what was discovered and what the console cannot manage."</p>
             <section class="panel" aria-label="Cluster">
                 <h2>"Cluster"</h2>
-                <Field label="Cluster name" name="name" value=form.name error=t.field("name") hint="The name shown in this console."/>
-                <Field label="Endpoint" name="endpoint" mono=true value=form.endpoint error=t.field("endpoint") placeholder="https://10.0.0.11:2379" hint="Client URL of any member, or a comma-separated list. The scheme and port are optional."/>
-                <Select label="Or a member's host" name="host" value=form.host options=choices error=t.field("host") hint="The endpoint is read from the etcd on this host."/>
-                <Select label="Connection mode" name="reach" value=form.reach options=reach hint="SSH needs registered hosts. The console switches to it if the client ports cannot be reached directly."/>
+                <Field label="Cluster name" name="name" value=form.name error=task.field_error("name") hint="The name shown in this console."/>
+                <Field label="Endpoint" name="endpoint" mono=true value=form.endpoint error=task.field_error("endpoint") placeholder="https://10.0.0.11:2379" hint="Client URL of any member, or a comma-separated list. The scheme and port are optional."/>
+                <Select label="Or a member's host" name="host" value=form.host options=choices error=task.field_error("host") hint="The endpoint is read from the etcd on this host."/>
+                <Select label="Connection mode" name="reach" value=form.connection_mode options=connection_modes hint="SSH needs registered hosts. The console switches to it if the client ports cannot be reached directly."/>
             </section>
-            <details class="panel" open=move || folded.get()>
+            <details class="panel" open=move || has_credential_error.get()>
                 <summary><h2>"Certificates and credentials"</h2><span class="muted">"optional; stored encrypted and never shown again"</span></summary>
                 <div class="form">
-                <TextArea label="CA certificate" name="ca" value=form.ca error=t.field("ca") rows=4 placeholder="-----BEGIN CERTIFICATE-----" hint="PEM. The CA that signed the members' certificates. Required for HTTPS."/>
-                <TextArea label="Client certificate" name="certificate" value=form.certificate error=t.field("certificate") rows=4 placeholder="-----BEGIN CERTIFICATE-----" hint="PEM. Required if the members verify client certificates."/>
-                <TextArea label="Private key" name="key" value=form.key error=t.field("key") rows=4 placeholder="-----BEGIN PRIVATE KEY-----" hint="PEM. The key of the client certificate."/>
+                <TextArea label="CA certificate" name="ca" value=form.ca error=task.field_error("ca") rows=4 placeholder="-----BEGIN CERTIFICATE-----" hint="PEM. The CA that signed the members' certificates. Required for HTTPS."/>
+                <TextArea label="Client certificate" name="certificate" value=form.certificate error=task.field_error("certificate") rows=4 placeholder="-----BEGIN CERTIFICATE-----" hint="PEM. Required if the members verify client certificates."/>
+                <TextArea label="Private key" name="key" value=form.key error=task.field_error("key") rows=4 placeholder="-----BEGIN PRIVATE KEY-----" hint="PEM. The key of the client certificate."/>
                 <div class="form-grid">
-                    <Field label="User" name="user" value=form.user error=t.field("user") hint="Changes require the root role. On etcd 3.5.28–3.5.31 and 3.6.0–3.6.11, monitoring does too."/>
-                    <Field label="Password" name="password" kind="password" autocomplete="off" value=form.password error=t.field("password") hint="Used only if etcd authentication is enabled."/>
+                    <Field label="User" name="user" value=form.user error=task.field_error("user") hint="Changes require the root role. On etcd 3.5.28–3.5.31 and 3.6.0–3.6.11, monitoring does too."/>
+                    <Field label="Password" name="password" kind="password" autocomplete="off" value=form.password error=task.field_error("password") hint="Used only if etcd authentication is enabled."/>
                 </div>
                 </div>
             </details>
-            {super::form_end(t)}
+            {super::form_footer(task)}
         </form>
     }
     .boxed()

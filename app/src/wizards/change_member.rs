@@ -2,10 +2,10 @@
 
 use crate::{
     components::task::Task,
-    kinds::{self, Start},
+    kinds::{self, EntryPoint},
     navigate::Navigator,
-    pages::{no_such, path_id, path_part},
-    wizards::{ask, at_once, plan_of_path},
+    pages::{not_found_error, path_id, path_param},
+    wizards::{plan_signal, request_plan, review_page},
 };
 use leptos::prelude::*;
 use quorate_domain::{operation::OperationKind, plan::PlanRequest};
@@ -14,26 +14,26 @@ use serde_json::json;
 /// The page.
 #[component]
 pub(crate) fn ChangeMember() -> AnyView {
-    let (id, kind, member) = (path_id(), path_part("kind"), path_part("member"));
-    let plan = plan_of_path();
+    let (id, kind, member) = (path_id(), path_param("kind"), path_param("member"));
+    let plan = plan_signal();
     let kind = OperationKind::parse(&kind.get_untracked());
-    let Some((kind, Start::Review(label))) = kind.map(|kind| (kind, kinds::start(kind).0)) else {
-        return crate::components::problem::problem_page(&no_such("page").0);
+    let Some((kind, EntryPoint::Review(label))) = kind.map(|kind| (kind, kinds::entry_point(kind).0)) else {
+        return crate::components::problem::problem_page(&not_found_error("page").0);
     };
     let task = Task::new();
     Effect::new(move |_| {
-        let request = request(kind, &id.get_untracked(), &member.get_untracked());
-        ask(task, Ok(request), plan);
+        let request = request_from_path(kind, &id.get_untracked(), &member.get_untracked());
+        request_plan(task, Ok(request), plan);
     });
     let navigator = Navigator::get();
-    let home = if kind == OperationKind::FinishRemoval { "hosts" } else { "clusters" };
-    let back = Callback::new(move |()| navigator.go(format!("/{home}/{}", id.get_untracked())));
-    at_once((kind.label(), label), (task, plan), "Checking the cluster and its hosts…", back)
+    let section = if kind == OperationKind::FinishRemoval { "hosts" } else { "clusters" };
+    let back = Callback::new(move |()| navigator.go(format!("/{section}/{}", id.get_untracked())));
+    review_page((kind.label(), label), (task, plan), "Checking the cluster and its hosts…", back)
 }
 
 /// `member` is an id, or `all` for those that have no favourite; for `finish_removal` it is the task's, for `return_from_restore` a token,
 /// for `compact` the number of revisions to keep, and for `set_authentication` `on` or `off`.
-fn request(kind: OperationKind, cluster: &str, member: &str) -> PlanRequest {
+fn request_from_path(kind: OperationKind, cluster: &str, member: &str) -> PlanRequest {
     let params = match (kind, member) {
         (OperationKind::FinishRemoval, task) => json!({ "task": task }),
         (OperationKind::SetAuthentication, state) => json!({ "cluster": cluster, "enabled": state != "off" }),
@@ -53,8 +53,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_gets_the_member_where_it_looks_for_it() {
-        let params = |kind, member| request(kind, "c-1", member).params;
+    fn maps_the_member_segment_to_each_kinds_parameter() {
+        let params = |kind, member| request_from_path(kind, "c-1", member).params;
         assert_eq!(params(OperationKind::RemoveMember, "ab"), json!({"cluster": "c-1", "member": "ab"}));
         assert_eq!(params(OperationKind::RollingRestart, "ab"), json!({"cluster": "c-1", "members": ["ab"]}));
         assert_eq!(params(OperationKind::RollingRestart, "all"), json!({"cluster": "c-1"}));

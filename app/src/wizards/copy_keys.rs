@@ -7,13 +7,16 @@ use crate::{
         load::load,
         task::Task,
     },
-    data::{Boxed, Data},
+    data::{Boxed, PageData},
     pages::{
-        keys::{KEY_HINT, typed_prefix},
-        no_such, page_head, path_id,
+        keys::{KEY_HINT, parse_prefix},
+        not_found_error, page_head, path_id,
     },
     rpc,
-    wizards::{ask, asked, asked_prefix, everything, form_end, option, plan_of_path, request, stages},
+    wizards::{
+        empty_prefix_warning, form_footer, option, plan_request, plan_signal, prefix_from_query, query_param,
+        request_plan, wizard_stages,
+    },
 };
 use leptos::prelude::*;
 use quorate_domain::{
@@ -28,17 +31,17 @@ use quorate_domain::{
 /// The page.
 #[component]
 pub(crate) fn CopyKeys() -> AnyView {
-    let (plan, prefix, to) = (plan_of_path(), asked_prefix(), asked("to"));
-    let data = Data::keyed(path_id(), |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| no_such("cluster"))?;
+    let (plan, prefix, to) = (plan_signal(), prefix_from_query(), query_param("to"));
+    let data = PageData::keyed(path_id(), |id| async move {
+        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
         let page = rpc::clusters::cluster(id).await?;
         Ok((page.view, rpc::keys::copy_targets().await?))
     });
     view! {
         {page_head("Copy keys", ().into_any())}
         {load(data, move |(from, targets)| {
-            let form = Form::new(&from.id, prefix, &targets, &to);
-            stages(plan, "Copy", move || form_view(form, &from, &targets, plan))
+            let form = CopyForm::new(&from.id, prefix, &targets, &to);
+            wizard_stages(plan, "Copy", move || form_view(form, &from, &targets, plan))
         })}
     }
     .boxed()
@@ -46,7 +49,7 @@ pub(crate) fn CopyKeys() -> AnyView {
 
 /// What was typed and chosen.
 #[derive(Clone, Copy)]
-struct Form {
+struct CopyForm {
     prefix: RwSignal<String>,
     to: RwSignal<String>,
     to_prefix: RwSignal<String>,
@@ -55,10 +58,10 @@ struct Form {
 }
 
 /// The cluster that the link asks for, or another one than `from`, if there is one.
-fn proposed(from: &ClusterId, targets: &[(ClusterId, String)], asked: &str) -> String {
-    let asked = targets.iter().find(|(id, _)| id.as_str() == asked);
-    let other = asked.or_else(|| targets.iter().find(|(id, _)| id != from)).or_else(|| targets.first());
-    other.map(|(id, _)| id.to_string()).unwrap_or_default()
+fn default_destination(from: &ClusterId, targets: &[(ClusterId, String)], requested: &str) -> String {
+    let requested = targets.iter().find(|(id, _)| id.as_str() == requested);
+    let destination = requested.or_else(|| targets.iter().find(|(id, _)| id != from)).or_else(|| targets.first());
+    destination.map(|(id, _)| id.to_string()).unwrap_or_default()
 }
 
 /// What becomes of a key that is there, in a sentence each. Revisions of one place say nothing of another, so they are no
@@ -70,11 +73,11 @@ fn mode_options() -> Vec<(String, String)> {
     ]
 }
 
-impl Form {
-    fn new(from: &ClusterId, prefix: RwSignal<String>, targets: &[(ClusterId, String)], asked: &str) -> Self {
+impl CopyForm {
+    fn new(from: &ClusterId, prefix: RwSignal<String>, targets: &[(ClusterId, String)], requested: &str) -> Self {
         Self {
             prefix,
-            to: RwSignal::new(proposed(from, targets, asked)),
+            to: RwSignal::new(default_destination(from, targets, requested)),
             to_prefix: RwSignal::new(prefix.get_untracked()),
             mode: RwSignal::new(ImportMode::Skip.as_str().to_owned()),
             task: Task::new(),
@@ -83,71 +86,80 @@ impl Form {
 
     fn request(self, from: ClusterId) -> Result<PlanRequest, Vec<FieldError>> {
         let mode = self.mode.read_untracked();
-        let mode = ImportMode::ALL.into_iter().find(|one| one.as_str() == *mode).unwrap_or_default();
-        copy(from, &self.to.read_untracked(), &self.prefix.read_untracked(), &self.to_prefix.read_untracked(), mode)
+        let mode = ImportMode::ALL.into_iter().find(|candidate| candidate.as_str() == *mode).unwrap_or_default();
+        copy_request(
+            from,
+            &self.to.read_untracked(),
+            &self.prefix.read_untracked(),
+            &self.to_prefix.read_untracked(),
+            mode,
+        )
     }
 }
 
 /// All that is wrong is told at once.
-fn copy(
+fn copy_request(
     from: ClusterId,
     to: &str,
     prefix: &str,
     to_prefix: &str,
     mode: ImportMode,
 ) -> Result<PlanRequest, Vec<FieldError>> {
-    let mut wrong = Vec::new();
-    let mut typed =
-        |field, text| typed_prefix(field, text).map_err(|problem| wrong.extend(problem.fields)).unwrap_or_default();
-    let (prefix, to_prefix) = (typed("prefix", prefix), typed("to_prefix", to_prefix));
+    let mut errors = Vec::new();
+    let mut parse_prefix =
+        |field, text| parse_prefix(field, text).map_err(|problem| errors.extend(problem.fields)).unwrap_or_default();
+    let (prefix, to_prefix) = (parse_prefix("prefix", prefix), parse_prefix("to_prefix", to_prefix));
     match to.parse::<ClusterId>() {
-        Ok(cluster) if wrong.is_empty() => {
+        Ok(cluster) if errors.is_empty() => {
             let to_prefix = Some(to_prefix);
-            request(
+            plan_request(
                 OperationKind::CopyKeys,
-                &CopyKeysParams { cluster, from, prefix, to_prefix, mode, revision: None, seen: None },
+                &CopyKeysParams { cluster, from, prefix, to_prefix, mode, revision: None, destination_revision: None },
             )
         }
-        Ok(_) => Err(wrong),
+        Ok(_) => Err(errors),
         Err(_) => {
-            wrong.push(FieldError { field: "cluster".into(), message: "Select a destination cluster".into() });
-            Err(wrong)
+            errors.push(FieldError { field: "cluster".into(), message: "Select a destination cluster".into() });
+            Err(errors)
         }
     }
 }
 
 fn form_view(
-    form: Form,
+    form: CopyForm,
     from: &ClusterView,
     targets: &[(ClusterId, String)],
     plan: RwSignal<Option<PlanView>>,
 ) -> AnyView {
-    let (id, t) = (from.id.clone(), form.task);
-    let this = |of: &ClusterId, name: &str| if *of == from.id { format!("{name} (this cluster)") } else { name.into() };
-    let clusters = targets.iter().map(|(of, name)| option(of.as_str(), &this(of, name))).collect::<Vec<_>>();
-    let all = format!("All keys in {} will be copied.", from.name);
+    let (id, task) = (from.id.clone(), form.task);
+    let cluster_label = |target: &ClusterId, name: &str| {
+        if *target == from.id { format!("{name} (this cluster)") } else { name.into() }
+    };
+    let clusters =
+        targets.iter().map(|(target, name)| option(target.as_str(), &cluster_label(target, name))).collect::<Vec<_>>();
+    let warning = format!("All keys in {} will be copied.", from.name);
     view! {
         <form
             class="form wizard"
             on:submit=move |event| {
                 event.prevent_default();
-                ask(t, form.request(id.clone()), plan);
+                request_plan(task, form.request(id.clone()), plan);
             }
         >
             <section class="panel" aria-label="Source">
                 <h2>{format!("Source: {}", from.name)}</h2>
                 <p class="muted">"Keys are read at a single revision. Later writes are not copied."</p>
-                <Field label="Source prefix" name="prefix" mono=true value=form.prefix error=t.field("prefix") hint=KEY_HINT/>
-                {everything(form.prefix, all)}
+                <Field label="Source prefix" name="prefix" mono=true value=form.prefix error=task.field_error("prefix") hint=KEY_HINT/>
+                {empty_prefix_warning(form.prefix, warning)}
             </section>
             <section class="panel" aria-label="Destination">
                 <h2>"Destination"</h2>
-                <Select label="Cluster" name="cluster" value=form.to options=clusters error=t.field("cluster") hint="Clusters where you have permission to write keys."/>
-                <Field label="Destination prefix" name="to_prefix" mono=true value=form.to_prefix error=t.field("to_prefix") hint="Replaces the source prefix. Leave empty to strip the prefix."/>
-                <Select label="Existing keys" name="mode" value=form.mode options=mode_options() error=t.field("mode")/>
+                <Select label="Cluster" name="cluster" value=form.to options=clusters error=task.field_error("cluster") hint="Clusters where you have permission to write keys."/>
+                <Field label="Destination prefix" name="to_prefix" mono=true value=form.to_prefix error=task.field_error("to_prefix") hint="Replaces the source prefix. Leave empty to strip the prefix."/>
+                <Select label="Existing keys" name="mode" value=form.mode options=mode_options() error=task.field_error("mode")/>
                 <p class="muted">"New keys are created without a lease."</p>
             </section>
-            {form_end(t)}
+            {form_footer(task)}
         </form>
     }
     .boxed()
@@ -162,26 +174,26 @@ mod tests {
     }
 
     #[test]
-    fn another_cluster_is_proposed_and_this_one_where_there_is_no_other() {
-        let named = |n: u8| (id(n), format!("c{n}"));
-        assert_eq!(proposed(&id(1), &[named(1), named(2)], ""), id(2).to_string());
-        assert_eq!(proposed(&id(1), &[named(1), named(2), named(3)], id(3).as_str()), id(3).to_string());
-        assert_eq!(proposed(&id(1), &[named(1)], id(9).as_str()), id(1).to_string());
-        assert_eq!(proposed(&id(1), &[], ""), "");
+    fn default_destination_prefers_another_cluster() {
+        let target = |n: u8| (id(n), format!("c{n}"));
+        assert_eq!(default_destination(&id(1), &[target(1), target(2)], ""), id(2).to_string());
+        assert_eq!(default_destination(&id(1), &[target(1), target(2), target(3)], id(3).as_str()), id(3).to_string());
+        assert_eq!(default_destination(&id(1), &[target(1)], id(9).as_str()), id(1).to_string());
+        assert_eq!(default_destination(&id(1), &[], ""), "");
     }
 
     #[test]
-    fn the_new_prefix_may_be_empty_and_is_never_left_to_guess() {
-        let request = copy(id(1), id(2).as_str(), "/a/", "", ImportMode::Overwrite).expect("parameters");
+    fn sends_an_empty_destination_prefix_explicitly() {
+        let request = copy_request(id(1), id(2).as_str(), "/a/", "", ImportMode::Overwrite).expect("parameters");
         let params: CopyKeysParams = serde_json::from_value(request.params).expect("the kind's");
         assert_eq!((params.cluster, params.from, params.mode), (id(2), id(1), ImportMode::Overwrite));
         assert_eq!(params.to_prefix, Some(quorate_domain::keys::Key::default()));
     }
 
     #[test]
-    fn all_that_is_wrong_is_said_at_its_field() {
-        let wrong = copy(id(1), "", "a\\q", "b\\q", ImportMode::Skip).expect_err("wrong");
-        let fields: Vec<&str> = wrong.iter().map(|error| error.field.as_str()).collect();
+    fn reports_every_invalid_field() {
+        let errors = copy_request(id(1), "", "a\\q", "b\\q", ImportMode::Skip).expect_err("wrong");
+        let fields: Vec<&str> = errors.iter().map(|error| error.field.as_str()).collect();
         assert_eq!(fields, ["prefix", "to_prefix", "cluster"]);
     }
 }

@@ -5,10 +5,13 @@ use crate::{
     components::{field::Field, load::load, task::Task},
     data::Boxed,
     pages::{
-        keys::{KEY_HINT, typed_prefix},
+        keys::{KEY_HINT, parse_prefix},
         page_head,
     },
-    wizards::{ask, asked_prefix, cluster_of_path, everything, form_end, plan_of_path, request, stages},
+    wizards::{
+        empty_prefix_warning, form_footer, load_cluster, plan_request, plan_signal, prefix_from_query, request_plan,
+        wizard_stages,
+    },
 };
 use leptos::prelude::*;
 use quorate_domain::{
@@ -23,31 +26,31 @@ use quorate_domain::{
 /// The page.
 #[component]
 pub(crate) fn DeleteKeys() -> AnyView {
-    let (plan, prefix) = (plan_of_path(), asked_prefix());
+    let (plan, prefix) = (plan_signal(), prefix_from_query());
     view! {
         {page_head("Delete keys by prefix", ().into_any())}
-        {load(cluster_of_path(), move |cluster| {
+        {load(load_cluster(), move |cluster| {
             let task = Task::new();
-            stages(plan, "Delete", move || form_view(&cluster, prefix, task, plan))
+            wizard_stages(plan, "Delete", move || form_view(&cluster, prefix, task, plan))
         })}
     }
     .boxed()
 }
 
-fn delete(cluster: ClusterId, prefix: &str) -> Result<PlanRequest, Vec<FieldError>> {
-    let prefix = typed_prefix("prefix", prefix).map_err(|problem| problem.fields)?;
-    request(OperationKind::DeleteKeys, &DeleteKeysParams { cluster, prefix, revision: None })
+fn delete_request(cluster: ClusterId, prefix: &str) -> Result<PlanRequest, Vec<FieldError>> {
+    let prefix = parse_prefix("prefix", prefix).map_err(|problem| problem.fields)?;
+    plan_request(OperationKind::DeleteKeys, &DeleteKeysParams { cluster, prefix, revision: None })
 }
 
 fn form_view(cluster: &ClusterView, prefix: RwSignal<String>, task: Task, plan: RwSignal<Option<PlanView>>) -> AnyView {
     let id = cluster.id.clone();
-    let all = format!("All keys in {} will be deleted. You must type the cluster name to confirm.", cluster.name);
+    let warning = format!("All keys in {} will be deleted. You must type the cluster name to confirm.", cluster.name);
     view! {
         <form
             class="form wizard"
             on:submit=move |event| {
                 event.prevent_default();
-                ask(task, delete(id.clone(), &prefix.read_untracked()), plan);
+                request_plan(task, delete_request(id.clone(), &prefix.read_untracked()), plan);
             }
         >
             <section class="panel" aria-label="Keys">
@@ -57,10 +60,10 @@ fn form_view(cluster: &ClusterView, prefix: RwSignal<String>, task: Task, plan: 
                      matches /apple. The keys are first saved to an encrypted file. Keys written after you \
                      review the plan are not deleted."
                 </p>
-                <Field label="Prefix" name="prefix" mono=true value=prefix error=task.field("prefix") hint=KEY_HINT/>
-                {everything(prefix, all)}
+                <Field label="Prefix" name="prefix" mono=true value=prefix error=task.field_error("prefix") hint=KEY_HINT/>
+                {empty_prefix_warning(prefix, warning)}
             </section>
-            {form_end(task)}
+            {form_footer(task)}
         </form>
     }
     .boxed()
@@ -71,11 +74,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_typed_as_they_are_shown_and_what_is_no_key_is_said_at_the_field() {
+    fn accepts_escaped_bytes_and_rejects_an_invalid_prefix() {
         let id = ClusterId::from_random([1; 10]);
-        let params = |prefix| delete(id.clone(), prefix).expect("parameters").params;
+        let params = |prefix| delete_request(id.clone(), prefix).expect("parameters").params;
         assert_eq!(params("/a\\x00/")["prefix"], "/a\\x00/");
         assert_eq!(params("")["prefix"], "", "which means all; the plan asks for the name");
-        assert_eq!(delete(id.clone(), "/a\\q").expect_err("no key")[0].field, "prefix");
+        assert_eq!(delete_request(id.clone(), "/a\\q").expect_err("no key")[0].field, "prefix");
     }
 }

@@ -8,7 +8,10 @@ use crate::{
     },
     data::Boxed,
     pages::page_head,
-    wizards::{MIB, ask, cluster_of_path, form_end, option, plan_of_path, request, running_versions, stages},
+    wizards::{
+        MIB, form_footer, load_cluster, option, plan_request, plan_signal, request_plan, running_versions,
+        wizard_stages,
+    },
 };
 use leptos::prelude::*;
 use quorate_domain::{
@@ -26,17 +29,17 @@ use std::{collections::BTreeMap, str::FromStr};
 /// The page.
 #[component]
 pub(crate) fn EditSettings() -> AnyView {
-    let (plan, form) = (plan_of_path(), Form::new());
+    let (plan, form) = (plan_signal(), SettingsForm::new());
     view! {
         {page_head("Change settings", ().into_any())}
-        {load(cluster_of_path(), move |cluster| stages(plan, "Change", move || form_view(form, &cluster, plan)))}
+        {load(load_cluster(), move |cluster| wizard_stages(plan, "Change", move || form_view(form, &cluster, plan)))}
     }
     .boxed()
 }
 
 /// What was typed.
 #[derive(Clone, Copy)]
-struct Form {
+struct SettingsForm {
     quota_mib: RwSignal<String>,
     compaction_hours: RwSignal<String>,
     heartbeat: RwSignal<String>,
@@ -48,7 +51,7 @@ struct Form {
 }
 
 /// A number, or none where nothing was typed.
-fn number<N: FromStr>(text: &str, field: &str, errors: &mut Vec<FieldError>) -> Option<N> {
+fn parse_number<N: FromStr>(text: &str, field: &str, errors: &mut Vec<FieldError>) -> Option<N> {
     let text = text.trim();
     if text.is_empty() {
         return None;
@@ -62,7 +65,7 @@ fn number<N: FromStr>(text: &str, field: &str, errors: &mut Vec<FieldError>) -> 
 }
 
 /// Parses one `name=value` per line. The dashes of a pasted flag are ignored.
-fn flags(text: &str, errors: &mut Vec<FieldError>) -> BTreeMap<String, String> {
+fn parse_flags(text: &str, errors: &mut Vec<FieldError>) -> BTreeMap<String, String> {
     let mut flags = BTreeMap::new();
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let message = match line.trim_start_matches('-').split_once('=') {
@@ -75,7 +78,7 @@ fn flags(text: &str, errors: &mut Vec<FieldError>) -> BTreeMap<String, String> {
     flags
 }
 
-impl Form {
+impl SettingsForm {
     fn new() -> Self {
         let empty = || RwSignal::new(String::new());
         Self {
@@ -92,20 +95,20 @@ impl Form {
 
     fn request(self, cluster: ClusterId) -> Result<PlanRequest, Vec<FieldError>> {
         let mut errors = Vec::new();
-        let quota: Option<u64> = number(&self.quota_mib.read_untracked(), "quota", &mut errors);
+        let quota: Option<u64> = parse_number(&self.quota_mib.read_untracked(), "quota", &mut errors);
         let level = self.log_level.get_untracked();
         let settings = ClusterSettings {
             quota: quota.map(|mib| mib.saturating_mul(MIB).into()),
-            auto_compaction_hours: number(
+            auto_compaction_hours: parse_number(
                 &self.compaction_hours.read_untracked(),
                 "auto_compaction_hours",
                 &mut errors,
             ),
-            heartbeat_millis: number(&self.heartbeat.read_untracked(), "heartbeat_millis", &mut errors),
-            election_millis: number(&self.election.read_untracked(), "election_millis", &mut errors),
-            snapshot_count: number(&self.snapshot_count.read_untracked(), "snapshot_count", &mut errors),
+            heartbeat_millis: parse_number(&self.heartbeat.read_untracked(), "heartbeat_millis", &mut errors),
+            election_millis: parse_number(&self.election.read_untracked(), "election_millis", &mut errors),
+            snapshot_count: parse_number(&self.snapshot_count.read_untracked(), "snapshot_count", &mut errors),
             log_level: Some(level).filter(|level| !level.is_empty()),
-            flags: flags(&self.flags.read_untracked(), &mut errors),
+            flags: parse_flags(&self.flags.read_untracked(), &mut errors),
         };
         if errors.is_empty() {
             errors = settings.validate();
@@ -113,12 +116,12 @@ impl Form {
         if !errors.is_empty() {
             return Err(errors);
         }
-        request(OperationKind::EditSettings, &SettingsParams { cluster, settings, token: String::new() })
+        plan_request(OperationKind::EditSettings, &SettingsParams { cluster, settings, token: String::new() })
     }
 }
 
 /// The settings that the cluster's version has, with their values.
-fn reference(version: Version) -> AnyView {
+fn settings_reference(version: Version) -> AnyView {
     let item = |setting: &Setting| {
         view! { <li><code>{setting.name}</code><span class="muted">{format!(": {}", setting.value.hint(version))}</span></li> }
             .boxed()
@@ -132,9 +135,9 @@ fn reference(version: Version) -> AnyView {
     .boxed()
 }
 
-fn form_view(form: Form, cluster: &ClusterView, plan: RwSignal<Option<PlanView>>) -> AnyView {
-    let (t, id) = (form.task, cluster.id.clone());
-    let reference = running_versions(cluster).first().copied().map(reference);
+fn form_view(form: SettingsForm, cluster: &ClusterView, plan: RwSignal<Option<PlanView>>) -> AnyView {
+    let (task, id) = (form.task, cluster.id.clone());
+    let reference = running_versions(cluster).first().copied().map(settings_reference);
     let levels = vec![
         option("", "unchanged"),
         option("debug", "debug"),
@@ -142,34 +145,34 @@ fn form_view(form: Form, cluster: &ClusterView, plan: RwSignal<Option<PlanView>>
         option("warn", "warn"),
         option("error", "error"),
     ];
-    let none = t.field("settings");
+    let settings_error = task.field_error("settings");
     view! {
         <form
             class="form wizard"
             on:submit=move |event| {
                 event.prevent_default();
-                ask(t, form.request(id.clone()), plan);
+                request_plan(task, form.request(id.clone()), plan);
             }
         >
             <section class="panel" aria-label="Settings">
                 <h2>"Settings for all members"</h2>
                 <p class="muted">"Leave a field empty to keep its value. Members restart one at a time, the leader last."</p>
                 <div class="form-grid">
-                    <Field label="Quota (MiB)" name="quota" value=form.quota_mib error=t.field("quota") hint="Writes stop when the database reaches this size."/>
-                    <Field label="Auto-compaction (hours)" name="compaction" value=form.compaction_hours error=t.field("auto_compaction_hours") hint="0 disables it. Use 0 for Kubernetes, which runs its own compaction."/>
-                    <Field label="Heartbeat (ms)" name="heartbeat" value=form.heartbeat error=t.field("heartbeat_millis") hint="About the round-trip time between members."/>
-                    <Field label="Election timeout (ms)" name="election" value=form.election error=t.field("election_millis") hint="Typically 10 times the heartbeat interval."/>
-                    <Field label="Snapshot count" name="snapshot_count" value=form.snapshot_count error=t.field("snapshot_count") hint="Number of Raft entries between snapshots."/>
-                    <Select label="Log level" name="log_level" value=form.log_level options=levels error=t.field("log_level")/>
+                    <Field label="Quota (MiB)" name="quota" value=form.quota_mib error=task.field_error("quota") hint="Writes stop when the database reaches this size."/>
+                    <Field label="Auto-compaction (hours)" name="compaction" value=form.compaction_hours error=task.field_error("auto_compaction_hours") hint="0 disables it. Use 0 for Kubernetes, which runs its own compaction."/>
+                    <Field label="Heartbeat (ms)" name="heartbeat" value=form.heartbeat error=task.field_error("heartbeat_millis") hint="About the round-trip time between members."/>
+                    <Field label="Election timeout (ms)" name="election" value=form.election error=task.field_error("election_millis") hint="Typically 10 times the heartbeat interval."/>
+                    <Field label="Snapshot count" name="snapshot_count" value=form.snapshot_count error=task.field_error("snapshot_count") hint="Number of Raft entries between snapshots."/>
+                    <Select label="Log level" name="log_level" value=form.log_level options=levels error=task.field_error("log_level")/>
                 </div>
-                <p class="field-error" role="status">{move || none.get()}</p>
+                <p class="field-error" role="status">{move || settings_error.get()}</p>
             </section>
             <section class="panel" aria-label="Advanced">
                 <h2>"Advanced"</h2>
-                <TextArea label="Other settings" name="flags" value=form.flags rows=4 error=t.field("flags") placeholder="max-request-bytes=10485760" hint="One name=value per line, as for etcd's flags. An empty value removes the setting."/>
+                <TextArea label="Other settings" name="flags" value=form.flags rows=4 error=task.field_error("flags") placeholder="max-request-bytes=10485760" hint="One name=value per line, as for etcd's flags. An empty value removes the setting."/>
                 {reference}
             </section>
-            {form_end(t)}
+            {form_footer(task)}
         </form>
     }
     .boxed()
@@ -182,19 +185,19 @@ mod tests {
     #[test]
     fn other_settings_are_one_per_line() {
         let mut errors = Vec::new();
-        let parsed = flags("--feature-gates=LeaseCheckpoint=true\r\n\n cors = \nmax-wals 3\ncors=", &mut errors);
+        let parsed = parse_flags("--feature-gates=LeaseCheckpoint=true\r\n\n cors = \nmax-wals 3\ncors=", &mut errors);
         let expected = [("feature-gates", "LeaseCheckpoint=true"), ("cors", "")];
         assert_eq!(parsed, expected.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
         assert_eq!(errors.len(), 2);
     }
 
     #[test]
-    fn an_empty_field_is_no_number_and_no_error() {
+    fn empty_number_field_is_unset_and_valid() {
         let mut errors = Vec::new();
-        assert_eq!(number::<u32>(" ", "x", &mut errors), None);
-        assert_eq!(number::<u32>("7", "x", &mut errors), Some(7));
+        assert_eq!(parse_number::<u32>(" ", "x", &mut errors), None);
+        assert_eq!(parse_number::<u32>("7", "x", &mut errors), Some(7));
         assert!(errors.is_empty());
-        assert_eq!(number::<u32>("seven", "x", &mut errors), None);
+        assert_eq!(parse_number::<u32>("seven", "x", &mut errors), None);
         assert_eq!(errors[0].field, "x");
     }
 }

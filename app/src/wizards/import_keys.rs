@@ -6,7 +6,7 @@ mod preview;
 
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         field::Select,
         keyed::keyed,
         load::load,
@@ -15,11 +15,11 @@ use crate::{
         time,
         upload::Upload,
     },
-    data::{Boxed, Data, memo},
+    data::{Boxed, PageData, memo},
     format,
-    pages::{keys::size_words, no_such, page_head, path_id},
+    pages::{keys::file_size_text, not_found_error, page_head, path_id},
     routes, rpc,
-    wizards::{ask, asked, form_end, option, request, stages},
+    wizards::{form_footer, option, plan_request, query_param, request_plan, wizard_stages},
 };
 use leptos::{ev, prelude::*};
 use options::OptionFields;
@@ -27,7 +27,7 @@ use preview::Preview;
 use quorate_domain::{
     ClusterId, KeyFileId, Problem, ProblemKind,
     cluster::ClusterView,
-    keys::{FILE_MAX, ImportKeysParams, ImportMode, KeyFile},
+    keys::{ImportKeysParams, ImportMode, KeyFile, MAX_FILE_BYTES},
     operation::OperationKind,
     plan::PlanView,
 };
@@ -35,17 +35,17 @@ use quorate_domain::{
 /// The page.
 #[component]
 pub(crate) fn ImportKeys() -> AnyView {
-    let asked = asked("file").parse::<KeyFileId>().ok();
-    let data = Data::keyed(path_id(), |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| no_such("cluster"))?;
+    let requested = query_param("file").parse::<KeyFileId>().ok();
+    let data = PageData::keyed(path_id(), |id| async move {
+        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
         let page = rpc::clusters::cluster(id.clone()).await?;
         Ok((page.view, rpc::keys::key_files(id).await?))
     });
     view! {
         {page_head("Import keys", ().into_any())}
         {load(data, move |(view, files)| {
-            let importing = Importing::new(&view, files, asked.as_ref());
-            stages(importing.plan, "Import", move || importing.form(&view))
+            let wizard = ImportWizard::new(&view, files, requested.as_ref());
+            wizard_stages(wizard.plan, "Import", move || wizard.form(&view))
         })}
     }
     .boxed()
@@ -53,94 +53,94 @@ pub(crate) fn ImportKeys() -> AnyView {
 
 /// What was chosen, and what is known of it.
 #[derive(Clone, Copy)]
-struct Importing {
+struct ImportWizard {
     cluster: StoredValue<ClusterId>,
     /// The files that the console keeps.
     files: RwSignal<Vec<KeyFile>>,
-    chosen: RwSignal<Option<KeyFile>>,
+    selected: RwSignal<Option<KeyFile>>,
     mode: RwSignal<String>,
     preview: Preview,
     plan: RwSignal<Option<PlanView>>,
     upload: Upload,
-    uploading: Task,
+    upload_task: Task,
     options: OptionFields,
     /// The browser has the selected file, so it can be uploaded again with other options.
-    local: RwSignal<bool>,
+    has_local_file: RwSignal<bool>,
 }
 
-impl Importing {
-    fn new(view: &ClusterView, files: Vec<KeyFile>, asked: Option<&KeyFileId>) -> Self {
-        let chosen = files.iter().find(|file| Some(&file.id) == asked).cloned();
-        let importing = Self {
+impl ImportWizard {
+    fn new(view: &ClusterView, files: Vec<KeyFile>, requested: Option<&KeyFileId>) -> Self {
+        let selected = files.iter().find(|file| Some(&file.id) == requested).cloned();
+        let wizard = Self {
             cluster: StoredValue::new(view.id.clone()),
-            chosen: RwSignal::new(chosen),
+            selected: RwSignal::new(selected),
             files: RwSignal::new(files),
             mode: RwSignal::new(ImportMode::Skip.as_str().to_owned()),
             preview: Preview::new(),
             plan: RwSignal::new(None),
             upload: Upload::new(),
-            uploading: Task::new(),
+            upload_task: Task::new(),
             options: OptionFields::new(),
-            local: RwSignal::new(false),
+            has_local_file: RwSignal::new(false),
         };
-        if asked.is_some() && importing.chosen.with_untracked(Option::is_none) {
+        if requested.is_some() && wizard.selected.with_untracked(Option::is_none) {
             let problem = Problem::new(ProblemKind::NotFound, "This file is no longer available. Choose another file");
-            importing.uploading.problem.set(Some(problem));
+            wizard.upload_task.problem.set(Some(problem));
         }
         Effect::new(move |_| {
-            if importing.options.get().is_some() && importing.local.get_untracked() {
-                untrack(|| importing.take());
+            if wizard.options.get().is_some() && wizard.has_local_file.get_untracked() {
+                untrack(|| wizard.upload_file());
             }
         });
         Effect::new(move |_| {
-            importing.mode.track();
-            if importing.chosen.with(Option::is_some) {
-                importing.preview.ask(importing);
+            wizard.mode.track();
+            if wizard.selected.with(Option::is_some) {
+                wizard.preview.restart(wizard);
             }
         });
-        importing
+        wizard
     }
 
     fn mode(self) -> ImportMode {
-        mode_named(&self.mode.try_get_untracked().unwrap_or_default())
+        parse_mode(&self.mode.try_get_untracked().unwrap_or_default())
     }
 
     /// File and mode that are chosen now; none, too, when the page is gone.
-    fn wanted(self) -> Option<(KeyFileId, ImportMode)> {
-        let file = self.chosen.try_with_untracked(|chosen| chosen.as_ref().map(|file| file.id.clone()))??;
+    fn selection(self) -> Option<(KeyFileId, ImportMode)> {
+        let file = self.selected.try_with_untracked(|selected| selected.as_ref().map(|file| file.id.clone()))??;
         Some((file, self.mode()))
     }
 
     fn form(self, view: &ClusterView) -> AnyView {
-        let planning = Task::new();
-        let wrong = planning.field("file");
-        let chosen = memo(move || self.chosen.with(Option::is_some));
+        let plan_task = Task::new();
+        let file_error = plan_task.field_error("file");
+        let has_file = memo(move || self.selected.with(Option::is_some));
         let heading = format!("File to import into {}", view.name);
         let submit = move |event: ev::SubmitEvent| {
             event.prevent_default();
-            let Some((file, mode)) = self.wanted() else { return };
+            let Some((file, mode)) = self.selection() else { return };
             let params =
                 ImportKeysParams { cluster: self.cluster.get_value(), file, mode, revision: None, prefix: None };
-            ask(planning, request(OperationKind::ImportKeys, &params), self.plan);
+            request_plan(plan_task, plan_request(OperationKind::ImportKeys, &params), self.plan);
         };
-        let file = move || match self.chosen.get() {
-            Some(file) => self.chosen_file(&file),
-            None => self.file_choice(),
+        let file = move || match self.selected.get() {
+            Some(file) => self.selected_file(&file),
+            None => self.file_picker(),
         };
-        let offered = memo(move || !chosen.get() && !self.files.with(Vec::is_empty));
-        let kept = move || offered.get().then(|| self.kept());
-        let parsable = memo(move || self.local.get() || !chosen.get());
-        let options = move || parsable.get().then(|| self.options.view());
-        let rest = move || {
-            chosen.get().then(|| {
+        let show_stored = memo(move || !has_file.get() && !self.files.with(Vec::is_empty));
+        let stored_files = move || show_stored.get().then(|| self.stored_files());
+        let show_options = memo(move || self.has_local_file.get() || !has_file.get());
+        let options = move || show_options.get().then(|| self.options.view());
+        let import_sections = move || {
+            has_file.get().then(|| {
                 view! {
                     <section class="panel" aria-label="Existing keys">
                         <h2>"Existing keys"</h2>
                         <Select label="If a key exists with a different value" name="mode" value=self.mode options=mode_options()/>
                     </section>
                     {self.preview.view(self)}
-                    <p class="field-error" aria-live="polite">{move || wrong.get()}</p>
-                    {form_end(planning)}
+                    <p class="field-error" aria-live="polite">{move || file_error.get()}</p>
+                    {form_footer(plan_task)}
                 }
                 .into_any()
             })
@@ -151,117 +151,119 @@ impl Importing {
                     <h2>{heading}</h2>
                     {move || file()}
                     {move || options()}
-                    {move || kept()}
+                    {move || stored_files()}
                 </section>
-                {move || rest()}
+                {move || import_sections()}
             </form>
         }
         .boxed()
     }
 
-    fn chosen_file(self, file: &KeyFile) -> AnyView {
-        let other = Callback::new(move |()| {
-            self.local.set(false);
+    fn selected_file(self, file: &KeyFile) -> AnyView {
+        let choose_another = Callback::new(move |()| {
+            self.has_local_file.set(false);
             self.options.reset();
-            self.chosen.set(None);
+            self.selected.set(None);
         });
         view! {
             <p><bdi><strong>{file.name.clone()}</strong></bdi></p>
-            <p class="muted">{size_words(file)}" · expires "{file.until.to_utc_text()}</p>
+            <p class="muted">{file_size_text(file)}" · expires "{file.until.to_utc_text()}</p>
             {file.parsed.as_ref().map(options::report)}
-            <div class="form-actions"><Button label="Choose another file" on_press=other/></div>
+            <div class="form-actions"><Button label="Choose another file" on_press=choose_another/></div>
         }
         .into_any()
     }
 
-    fn file_choice(self) -> AnyView {
-        let error = self.uploading.field("file");
-        let taken = Callback::new(move |()| self.take());
-        let stays = move || error.get().map(|_| "Nothing was imported, and the file was not saved.");
+    fn file_picker(self) -> AnyView {
+        let error = self.upload_task.field_error("file");
+        let on_select = Callback::new(move |()| self.upload_file());
+        let failure_note = move || error.get().map(|_| "Nothing was imported, and the file was not saved.");
         view! {
             <p class="muted">
                 "JSON, YAML, CSV, TSV, .env, Java properties, etcdctl output or a Consul export, optionally compressed with gzip. Up to 512 MiB. Keys keep the names in the file. Nothing is written until you start the import."
             </p>
-            {self.upload.view(taken, "validating the file")}
+            {self.upload.view(on_select, "validating the file")}
             <p class="field-error" role="alert">{move || error.get()}</p>
-            <p class="muted">{move || stays()}</p>
-            <ProblemBox problem=self.uploading.general()/>
+            <p class="muted">{move || failure_note()}</p>
+            <ProblemBox problem=self.upload_task.general_error()/>
         }
         .into_any()
     }
 
     /// Uploads the selected file, and again whenever the options have changed meanwhile.
-    fn take(self) {
-        self.local.set(true);
-        self.uploading.run(move || async move {
-            let Some((name, size)) = self.upload.chosen() else { return Ok(()) };
-            if size > FILE_MAX {
+    fn upload_file(self) {
+        self.has_local_file.set(true);
+        self.upload_task.run(move || async move {
+            let Some((name, size)) = self.upload.selected_file() else { return Ok(()) };
+            if size > MAX_FILE_BYTES {
                 // Told before a byte is sent.
-                return Err(Problem::field("file", format!("The file is larger than {} MiB", FILE_MAX >> 20)).into());
+                return Err(
+                    Problem::field("file", format!("The file is larger than {} MiB", MAX_FILE_BYTES >> 20)).into()
+                );
             }
             let cluster = self.cluster.get_value();
             let selected = move || untrack(|| self.options.get());
             while let Some(options) = selected() {
-                if let Some(misread) = self.chosen.try_update(Option::take).flatten() {
-                    let _ = self.files.try_update(|files| files.retain(|file| file.id != misread.id));
+                if let Some(outdated) = self.selected.try_update(Option::take).flatten() {
+                    let _ = self.files.try_update(|files| files.retain(|file| file.id != outdated.id));
                     // If this fails, the copy expires like any other upload.
-                    let _ = rpc::keys::drop_key_file(cluster.clone(), misread.id).await;
+                    let _ = rpc::keys::delete_key_file(cluster.clone(), outdated.id).await;
                 }
-                let answer = self.upload.send::<KeyFile>(&routes::upload_key_file(&cluster, &name, options)).await;
-                if let Ok(Some(kept)) = &answer {
-                    let _ = self.files.try_update(|files| files.insert(0, kept.clone()));
-                    let _ = self.chosen.try_set(Some(kept.clone()));
+                let result = self.upload.send::<KeyFile>(&routes::upload_key_file(&cluster, &name, options)).await;
+                if let Ok(Some(stored)) = &result {
+                    let _ = self.files.try_update(|files| files.insert(0, stored.clone()));
+                    let _ = self.selected.try_set(Some(stored.clone()));
                 }
-                if selected() == Some(options) || matches!(answer, Ok(None)) {
-                    return answer.map(drop);
+                if selected() == Some(options) || matches!(result, Ok(None)) {
+                    return result.map(drop);
                 }
             }
             Ok(())
         });
     }
 
-    fn kept(self) -> AnyView {
+    fn stored_files(self) -> AnyView {
         view! {
             <h3>"Saved files"</h3>
             <ul class="kept-files">
                 {keyed(
                     move || self.files.get(),
                     |file: &KeyFile| file.id.to_string(),
-                    move |file| self.kept_line(file),
+                    move |file| self.stored_file_row(file),
                 )}
             </ul>
         }
         .into_any()
     }
 
-    fn kept_line(self, file: &KeyFile) -> AnyView {
-        let taken = file.clone();
-        let take = Callback::new(move |()| {
+    fn stored_file_row(self, file: &KeyFile) -> AnyView {
+        let selected = file.clone();
+        let select = Callback::new(move |()| {
             self.upload.cancel();
-            self.uploading.problem.set(None);
-            self.local.set(false);
-            self.chosen.set(Some(taken.clone()));
+            self.upload_task.problem.set(None);
+            self.has_local_file.set(false);
+            self.selected.set(Some(selected.clone()));
         });
         view! {
             <li class="kept-file kept-choice">
                 <div>
                     <p><bdi>{file.name.clone()}</bdi></p>
-                    <p class="muted">{size_words(file)}", "{format::key_file_origin(&file.why)}" "{time::ago(file.at)}</p>
+                    <p class="muted">{file_size_text(file)}", "{format::key_file_origin(&file.origin)}" "{time::ago(file.at)}</p>
                 </div>
-                <Button label="Select" look=Look::Bare on_press=take/>
+                <Button label="Select" variant=ButtonVariant::Bare on_press=select/>
             </li>
         }
         .boxed()
     }
 }
 
-fn mode_named(name: &str) -> ImportMode {
+fn parse_mode(name: &str) -> ImportMode {
     ImportMode::ALL.into_iter().find(|mode| mode.as_str() == name).unwrap_or_default()
 }
 
 /// What becomes of a key that is there, in a sentence each.
 fn mode_options() -> Vec<(String, String)> {
-    let words = |mode| match mode {
+    let label = |mode| match mode {
         ImportMode::Skip => "Skip: keep the existing value",
         ImportMode::Overwrite => "Overwrite: replace the value and save the old one for recovery",
         ImportMode::OnlyIfUnchanged => {
@@ -269,7 +271,7 @@ fn mode_options() -> Vec<(String, String)> {
              recreate deleted keys"
         }
     };
-    ImportMode::ALL.map(|mode| option(mode.as_str(), words(mode))).to_vec()
+    ImportMode::ALL.map(|mode| option(mode.as_str(), label(mode))).to_vec()
 }
 
 #[cfg(test)]
@@ -277,9 +279,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_mode_is_offered_and_read_back() {
-        let offered: Vec<ImportMode> = mode_options().iter().map(|(value, _)| mode_named(value)).collect();
+    fn every_import_mode_is_offered_and_parsed() {
+        let offered: Vec<ImportMode> = mode_options().iter().map(|(value, _)| parse_mode(value)).collect();
         assert_eq!(offered, ImportMode::ALL);
-        assert_eq!(mode_named("other"), ImportMode::Skip, "what nobody knows does the least");
+        assert_eq!(parse_mode("other"), ImportMode::Skip, "what nobody knows does the least");
     }
 }

@@ -1,26 +1,26 @@
 //! The wizard of the kind `install_cluster`. Invariant: the form keeps what was typed while the plan is reviewed;
 //! what it sends is made by `draft::Draft::params`, which is tested without a browser.
 
-mod choose;
 mod draft;
 mod form;
 mod offer;
+mod pickers;
 
 use crate::{
     components::load::load,
-    data::{Boxed, Data},
+    data::{Boxed, PageData},
     pages::page_head,
     rpc,
 };
-pub(super) use choose::marks;
-pub(super) use form::{Form, view};
+pub(super) use form::{InstallForm, view};
 use leptos::prelude::*;
+pub(super) use pickers::known_issues;
 use quorate_domain::host::HostSummary;
 
 /// The page.
 #[component]
 pub(crate) fn InstallCluster() -> AnyView {
-    let hosts = Data::new(rpc::hosts::hosts);
+    let hosts = PageData::new(rpc::hosts::hosts);
     view! {
         {page_head("Install a cluster", ().into_any())}
         {load(hosts, wizard)}
@@ -29,7 +29,7 @@ pub(crate) fn InstallCluster() -> AnyView {
 }
 
 fn wizard(hosts: Vec<HostSummary>) -> AnyView {
-    let (plan, form) = (RwSignal::new(None), Form::new(hosts));
-    let submit = Callback::new(move |()| super::ask(form.task, form.draft().request(), plan));
-    super::stages(plan, "Install", move || view(form, ().into_any(), submit))
+    let (plan, form) = (RwSignal::new(None), InstallForm::new(hosts));
+    let submit = Callback::new(move |()| super::request_plan(form.task, form.draft().request(), plan));
+    super::wizard_stages(plan, "Install", move || view(form, ().into_any(), submit))
 }

@@ -2,14 +2,17 @@
 
 use crate::{
     components::{
-        host_choice::{HostChoice, left_behind},
+        host_choice::{HostPicker, orphaned_hosts},
         load::load,
         problem::problem_page,
         task::Task,
     },
     data::Boxed,
-    pages::{no_such, page_head, path_part},
-    wizards::{SourceFields, ask, cluster_and_hosts, form_end, plan_of_path, request, stages, trimmed},
+    pages::{not_found_error, page_head, path_param},
+    wizards::{
+        SourceFields, cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, trim_member,
+        wizard_stages,
+    },
 };
 use leptos::prelude::*;
 use quorate_domain::{
@@ -25,12 +28,12 @@ use quorate_domain::{
 /// The page.
 #[component]
 pub(crate) fn ReplaceMember() -> AnyView {
-    let (member, plan) = (path_part("member"), plan_of_path());
+    let (member, plan) = (path_param("member"), plan_signal());
     let wizard = move |(view, hosts): (ClusterView, Vec<HostSummary>)| {
-        let wanted = member.get_untracked();
-        match view.members.iter().find(|m| m.id.to_string() == wanted) {
+        let member_id = member.get_untracked();
+        match view.members.iter().find(|m| m.id.to_string() == member_id) {
             Some(member) => wizard(&view, member, hosts, plan),
-            None => problem_page(&no_such("member").0),
+            None => problem_page(&not_found_error("member").0),
         }
     };
     view! {
@@ -41,10 +44,10 @@ pub(crate) fn ReplaceMember() -> AnyView {
 }
 
 #[derive(Clone, Copy)]
-struct Form {
+struct ReplaceForm {
     cluster: StoredValue<ClusterId>,
     member: MemberId,
-    choice: HostChoice,
+    picker: HostPicker,
     source: SourceFields,
     task: Task,
 }
@@ -56,57 +59,57 @@ fn wizard(
     plan: RwSignal<Option<PlanView>>,
 ) -> AnyView {
     let task = Task::new();
-    let mut freed = left_behind(view, &hosts);
-    freed.extend(member.host.clone());
-    let form = Form {
+    let mut reusable = orphaned_hosts(view, &hosts);
+    reusable.extend(member.host.clone());
+    let form = ReplaceForm {
         cluster: StoredValue::new(view.id.clone()),
         member: member.id,
-        choice: HostChoice::new(hosts, task, 1, freed),
+        picker: HostPicker::new(hosts, task, 1, reusable),
         source: SourceFields::for_new_members(),
         task,
     };
     let name = member.name.clone();
-    stages(plan, "Replace", move || form_view(form, plan, &name))
+    wizard_stages(plan, "Replace", move || form_view(form, plan, &name))
 }
 
-impl Form {
+impl ReplaceForm {
     fn request(self) -> Result<PlanRequest, Vec<FieldError>> {
-        let chosen = self.choice.members.with_untracked(|m| m.first().map(trimmed));
+        let selected = self.picker.members.with_untracked(|m| m.first().map(trim_member));
         let missing = || vec![FieldError { field: "members".into(), message: "Choose a host".into() }];
         let params = ReplaceMemberParams {
             cluster: self.cluster.get_value(),
             member: self.member,
-            replacement: chosen.ok_or_else(missing)?,
+            replacement: selected.ok_or_else(missing)?,
             source: self.source.source(),
             download_url: self.source.download_url(),
             token: String::new(),
         };
-        request(OperationKind::ReplaceMember, &params)
+        plan_request(OperationKind::ReplaceMember, &params)
     }
 }
 
-fn form_view(form: Form, plan: RwSignal<Option<PlanView>>, name: &str) -> AnyView {
-    let t = form.task;
+fn form_view(form: ReplaceForm, plan: RwSignal<Option<PlanView>>, name: &str) -> AnyView {
+    let task = form.task;
     let heading = format!("Host for the replacement of {name}");
     view! {
         <form
             class="form wizard"
             on:submit=move |event| {
                 event.prevent_default();
-                ask(t, form.request(), plan);
+                request_plan(task, form.request(), plan);
             }
         >
             <section class="panel" aria-label="Host">
                 <h2>{heading}</h2>
                 <p class="muted">"The old member is removed first. The new member then joins as a learner and is promoted when \
                  it has caught up."</p>
-                {form.choice.view("Host of the new member")}
+                {form.picker.view("Host of the new member")}
             </section>
             <section class="panel" aria-label="etcd">
                 <h2>"etcd"</h2>
-                {form.source.view(t)}
+                {form.source.view(task)}
             </section>
-            {form_end(t)}
+            {form_footer(task)}
         </form>
     }
     .boxed()

@@ -1,15 +1,15 @@
 //! The wizard of the kind `restore_new`: an install whose members begin with a snapshot. Invariant: the form is the install's own, with
 //! the snapshot and how revisions go on above it; problems of the install stand at the install's fields.
 
-use super::{install_cluster, restoring::BumpFields};
+use super::{install_cluster, restore_fields::BumpFields};
 use crate::{
     components::{icon::Icon, load::load, problem::problem_view, time},
-    data::{Boxed, Data},
+    data::{Boxed, PageData},
     error::AppError,
     format,
-    pages::{no_such, page_head, path_id},
+    pages::{not_found_error, page_head, path_id},
     rpc,
-    wizards::{request, stages},
+    wizards::{plan_request, wizard_stages},
 };
 use leptos::prelude::*;
 use quorate_domain::{
@@ -22,13 +22,13 @@ use quorate_domain::{
 };
 
 /// What fields of the install are called in this kind's parameters.
-const INSTALL: &str = "install.";
+const INSTALL_FIELD_PREFIX: &str = "install.";
 
 /// The page.
 #[component]
 pub(crate) fn RestoreNew() -> AnyView {
-    let data = Data::keyed(path_id(), |id| async move {
-        let id: SnapshotId = id.parse().map_err(|_| no_such("snapshot"))?;
+    let data = PageData::keyed(path_id(), |id| async move {
+        let id: SnapshotId = id.parse().map_err(|_| not_found_error("snapshot"))?;
         let snapshot = rpc::snapshots::snapshot(id).await?;
         Ok((snapshot, rpc::hosts::hosts().await?))
     });
@@ -40,12 +40,12 @@ pub(crate) fn RestoreNew() -> AnyView {
 }
 
 fn wizard(snapshot: Snapshot, hosts: Vec<HostSummary>) -> AnyView {
-    if let Some(why) = snapshot.unusable() {
+    if let Some(reason) = snapshot.unusable_reason() {
         let title = format!("Cannot restore {}", snapshot.name);
-        return problem_view(&Problem::new(ProblemKind::Conflict, title).with_detail(why));
+        return problem_view(&Problem::new(ProblemKind::Conflict, title).with_detail(reason));
     }
-    let (form, bump) = (install_cluster::Form::new(hosts), BumpFields::new("not"));
-    form.name.set(proposed_name(&snapshot.cluster_name));
+    let (form, bump) = (install_cluster::InstallForm::new(hosts), BumpFields::new("not"));
+    form.name.set(suggested_name(&snapshot.cluster_name));
     // What wrote it reads it surely.
     if let Some(version) = snapshot.version {
         form.version.set(version.to_string());
@@ -53,54 +53,59 @@ fn wizard(snapshot: Snapshot, hosts: Vec<HostSummary>) -> AnyView {
     let plan = RwSignal::new(None::<PlanView>);
     let id = snapshot.id.clone();
     let submit = Callback::new(move |()| {
-        let wanted = whole(&id, bump, form);
+        let request = restore_request(&id, bump, form);
         form.task.run(move || {
-            let wanted = wanted.clone();
+            let request = request.clone();
             async move {
-                let wanted = wanted.map_err(|fields| AppError(Problem::invalid(fields)))?;
-                let answer =
-                    rpc::operations::plan(wanted).await.map_err(|AppError(problem)| AppError(within(problem)))?;
+                let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
+                let response = rpc::operations::plan(request)
+                    .await
+                    .map_err(|AppError(problem)| AppError(strip_install_prefix(problem)))?;
                 // The page may be gone by now.
-                let _ = plan.try_set(Some(answer));
+                let _ = plan.try_set(Some(response));
                 Ok(())
             }
         });
     });
-    stages(plan, "Restore", move || install_cluster::view(form, first(&snapshot, bump, form), submit))
+    wizard_stages(plan, "Restore", move || install_cluster::view(form, snapshot_section(&snapshot, bump, form), submit))
 }
 
 /// `billing-restored`: two clusters of one name are told apart by nobody.
-fn proposed_name(of: &str) -> String {
-    if of.is_empty() { String::new() } else { format!("{of}-restored") }
+fn suggested_name(original: &str) -> String {
+    if original.is_empty() { String::new() } else { format!("{original}-restored") }
 }
 
-fn whole(snapshot: &SnapshotId, bump: BumpFields, form: install_cluster::Form) -> Result<PlanRequest, Vec<FieldError>> {
-    let mut wrong = Vec::new();
-    let bump = bump.bump().map_err(|error| wrong.push(error)).ok();
-    let install = form.draft().params().map_err(|errors| wrong.extend(errors)).ok();
+fn restore_request(
+    snapshot: &SnapshotId,
+    bump: BumpFields,
+    form: install_cluster::InstallForm,
+) -> Result<PlanRequest, Vec<FieldError>> {
+    let mut field_errors = Vec::new();
+    let bump = bump.bump().map_err(|error| field_errors.push(error)).ok();
+    let install = form.draft().params().map_err(|errors| field_errors.extend(errors)).ok();
     match (bump, install) {
         (Some(bump), Some(install)) => {
-            request(OperationKind::RestoreNew, &RestoreNewParams { snapshot: snapshot.clone(), bump, install })
+            plan_request(OperationKind::RestoreNew, &RestoreNewParams { snapshot: snapshot.clone(), bump, install })
         }
-        _ => Err(wrong),
+        _ => Err(field_errors),
     }
 }
 
 /// Fields of the install by the names that its form has for them.
-fn within(mut problem: Problem) -> Problem {
+fn strip_install_prefix(mut problem: Problem) -> Problem {
     for error in &mut problem.fields {
-        if let Some(own) = error.field.strip_prefix(INSTALL) {
-            error.field = own.to_owned();
+        if let Some(field) = error.field.strip_prefix(INSTALL_FIELD_PREFIX) {
+            error.field = field.to_owned();
         }
     }
     problem
 }
 
 /// The snapshot, and how revisions go on.
-fn first(snapshot: &Snapshot, bump: BumpFields, form: install_cluster::Form) -> AnyView {
+fn snapshot_section(snapshot: &Snapshot, bump: BumpFields, form: install_cluster::InstallForm) -> AnyView {
     let revision = snapshot.revision.map(|revision| format!(" · rev {}", format::count(revision.0)));
     let version = snapshot.version.map(|version| format!(" · etcd {version}"));
-    let twin = (!snapshot.cluster_name.is_empty()).then(|| {
+    let original_note = (!snapshot.cluster_name.is_empty()).then(|| {
         let name = &snapshot.cluster_name;
         format!(
             "{name} is not affected. The new cluster is independent: no data is replicated between the two, and \
@@ -113,7 +118,7 @@ fn first(snapshot: &Snapshot, bump: BumpFields, form: install_cluster::Form) -> 
             <p><bdi class="snapshot-name">{snapshot.name.clone()}</bdi></p>
             <p class="muted">{time::ago(snapshot.at)}{revision}" · "{format::bytes(snapshot.bytes.0)}{version}</p>
             <p>{format!("The new cluster does not contain data written {}.", snapshot.lost_after())}</p>
-            {twin.map(|words| view! { <div class="note tone-info">{Icon::Info.view()}<p>{words}</p></div> })}
+            {original_note.map(|text| view! { <div class="note tone-info">{Icon::Info.view()}<p>{text}</p></div> })}
         </section>
         {bump.view(form.task)}
     }
@@ -125,16 +130,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn problems_of_the_install_stand_at_its_fields() {
-        let at = |field: &str| FieldError { field: field.into(), message: "no".into() };
-        let problem = within(Problem::invalid(vec![at("install.members.0.address"), at("bump")]));
+    fn maps_install_errors_to_the_form_fields() {
+        let error_at = |field: &str| FieldError { field: field.into(), message: "no".into() };
+        let problem =
+            strip_install_prefix(Problem::invalid(vec![error_at("install.members.0.address"), error_at("bump")]));
         let fields: Vec<&str> = problem.fields.iter().map(|error| error.field.as_str()).collect();
         assert_eq!(fields, ["members.0.address", "bump"]);
     }
 
     #[test]
-    fn the_new_cluster_gets_a_name_of_its_own() {
-        assert_eq!(proposed_name("billing"), "billing-restored");
-        assert_eq!(proposed_name(""), "");
+    fn suggests_a_distinct_name_for_the_restored_cluster() {
+        assert_eq!(suggested_name("billing"), "billing-restored");
+        assert_eq!(suggested_name(""), "");
     }
 }

@@ -1,7 +1,7 @@
 //! The wizard of the kind `rotate_ssh_key`. Nothing is asked: its link says whether there is to be a new key, or whether hosts that were left
 //! behind get the present one.
 
-use super::{ask, asked, at_once, request};
+use super::{plan_request, query_param, request_plan, review_page};
 use crate::{components::task::Task, navigate::Navigator, routes};
 use leptos::prelude::*;
 use quorate_domain::{operation::OperationKind, ssh_key::RotateSshKeyParams};
@@ -9,11 +9,13 @@ use quorate_domain::{operation::OperationKind, ssh_key::RotateSshKeyParams};
 /// The page.
 #[component]
 pub(crate) fn RotateSshKey() -> AnyView {
-    let finish = !asked("finish").is_empty();
+    let finish = !query_param("finish").is_empty();
     let (heading, label) = if finish { ("Finish SSH key rotation", "Finish") } else { ("Rotate SSH key", "Rotate") };
     let (task, plan) = (Task::new(), RwSignal::new(None));
-    Effect::new(move |_| ask(task, request(OperationKind::RotateSshKey, &RotateSshKeyParams { finish }), plan));
+    Effect::new(move |_| {
+        request_plan(task, plan_request(OperationKind::RotateSshKey, &RotateSshKeyParams { finish }), plan)
+    });
     let navigator = Navigator::get();
     let back = Callback::new(move |()| navigator.go(routes::SSH_KEY));
-    at_once((heading, label), (task, plan), "Testing SSH access to all hosts…", back)
+    review_page((heading, label), (task, plan), "Testing SSH access to all hosts…", back)
 }

@@ -4,8 +4,8 @@
 use crate::{
     components::{field::Field, load::load, problem::problem_page, task::Task},
     data::Boxed,
-    pages::{no_such, page_head, path_part},
-    wizards::{ask, cluster_and_hosts, form_end, plan_of_path, request, stages},
+    pages::{not_found_error, page_head, path_param},
+    wizards::{cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, wizard_stages},
 };
 use leptos::prelude::*;
 use quorate_domain::{
@@ -21,12 +21,12 @@ use quorate_domain::{
 /// The page.
 #[component]
 pub(crate) fn UpdateMemberUrls() -> AnyView {
-    let (member, plan) = (path_part("member"), plan_of_path());
+    let (member, plan) = (path_param("member"), plan_signal());
     let wizard = move |(view, _): (ClusterView, Vec<HostSummary>)| {
-        let wanted = member.get_untracked();
-        match view.members.iter().find(|m| m.id.to_string() == wanted) {
+        let member_id = member.get_untracked();
+        match view.members.iter().find(|m| m.id.to_string() == member_id) {
             Some(member) => wizard(&view, member, plan),
-            None => problem_page(&no_such("member").0),
+            None => problem_page(&not_found_error("member").0),
         }
     };
     view! {
@@ -37,7 +37,7 @@ pub(crate) fn UpdateMemberUrls() -> AnyView {
 }
 
 #[derive(Clone, Copy)]
-struct Form {
+struct MemberUrlsForm {
     cluster: StoredValue<ClusterId>,
     member: MemberId,
     peer_url: RwSignal<String>,
@@ -46,54 +46,54 @@ struct Form {
 }
 
 fn wizard(view: &ClusterView, member: &MemberView, plan: RwSignal<Option<PlanView>>) -> AnyView {
-    let first = |urls: &[String]| RwSignal::new(urls.first().cloned().unwrap_or_default());
-    let form = Form {
+    let first_url = |urls: &[String]| RwSignal::new(urls.first().cloned().unwrap_or_default());
+    let form = MemberUrlsForm {
         cluster: StoredValue::new(view.id.clone()),
         member: member.id,
-        peer_url: first(&member.peer_urls),
-        client_url: first(&member.client_urls),
+        peer_url: first_url(&member.peer_urls),
+        client_url: first_url(&member.client_urls),
         task: Task::new(),
     };
     let name = member.name.clone();
-    stages(plan, "Change", move || form_view(form, plan, &name))
+    wizard_stages(plan, "Change", move || form_view(form, plan, &name))
 }
 
-impl Form {
+impl MemberUrlsForm {
     fn request(self) -> Result<PlanRequest, Vec<FieldError>> {
-        let typed = |url: RwSignal<String>| url.read_untracked().trim().to_owned();
+        let trimmed = |url: RwSignal<String>| url.read_untracked().trim().to_owned();
         let params = UpdateUrlsParams {
             cluster: self.cluster.get_value(),
             member: self.member,
-            peer_url: typed(self.peer_url),
-            client_url: typed(self.client_url),
+            peer_url: trimmed(self.peer_url),
+            client_url: trimmed(self.client_url),
             token: String::new(),
         };
-        request(OperationKind::UpdateMemberUrls, &params)
+        plan_request(OperationKind::UpdateMemberUrls, &params)
     }
 }
 
-fn form_view(form: Form, plan: RwSignal<Option<PlanView>>, name: &str) -> AnyView {
-    let t = form.task;
+fn form_view(form: MemberUrlsForm, plan: RwSignal<Option<PlanView>>, name: &str) -> AnyView {
+    let task = form.task;
     let heading = format!("URLs of {name}");
     // It may have left the cluster since the page was made.
-    let gone = t.field("member");
+    let member_error = task.field_error("member");
     view! {
         <form
             class="form wizard"
             on:submit=move |event| {
                 event.prevent_default();
-                ask(t, form.request(), plan);
+                request_plan(task, form.request(), plan);
             }
         >
             <section class="panel" aria-label="Addresses">
                 <h2>{heading}</h2>
                 <p class="muted">"The member restarts once. Other members get the new peer URL from etcd. You must update \
                  clients that use the old client URL."</p>
-                <Field label="Peer URL" name="peer_url" mono=true value=form.peer_url error=t.field("peer_url") hint="Used by other members."/>
-                <Field label="Client URL" name="client_url" mono=true value=form.client_url error=t.field("client_url") hint="Used by clients."/>
-                <p class="field-error" role="status">{move || gone.get()}</p>
+                <Field label="Peer URL" name="peer_url" mono=true value=form.peer_url error=task.field_error("peer_url") hint="Used by other members."/>
+                <Field label="Client URL" name="client_url" mono=true value=form.client_url error=task.field_error("client_url") hint="Used by clients."/>
+                <p class="field-error" role="status">{move || member_error.get()}</p>
             </section>
-            {form_end(t)}
+            {form_footer(task)}
         </form>
     }
     .boxed()

@@ -9,8 +9,8 @@ use crate::{
     data::{Boxed, memo},
     pages::page_head,
     wizards::{
-        SourceFields, ask, asked, cluster_of_path, form_end, install_cluster::marks, option, plan_of_path, request,
-        running_versions, source_options, stages,
+        SourceFields, form_footer, install_cluster::known_issues, load_cluster, option, plan_request, plan_signal,
+        query_param, request_plan, running_versions, source_options, wizard_stages,
     },
 };
 use leptos::prelude::*;
@@ -37,12 +37,12 @@ pub(crate) fn DowngradeCluster() -> AnyView {
 }
 
 fn page(kind: OperationKind, heading: &'static str, run_label: &'static str) -> AnyView {
-    let (plan, linked) = (plan_of_path(), asked("version"));
+    let (plan, linked) = (plan_signal(), query_param("version"));
     view! {
         {page_head(heading, ().into_any())}
-        {load(cluster_of_path(), move |cluster| {
-            let form = Form::new(kind, &cluster, &linked);
-            stages(plan, run_label, move || form.view(&cluster, plan))
+        {load(load_cluster(), move |cluster| {
+            let form = UpgradeForm::new(kind, &cluster, &linked);
+            wizard_stages(plan, run_label, move || form.view(&cluster, plan))
         })}
     }
     .boxed()
@@ -50,42 +50,42 @@ fn page(kind: OperationKind, heading: &'static str, run_label: &'static str) -> 
 
 /// The known releases that lie in the direction of `kind`, newest first.
 fn targets(kind: OperationKind, running: &[Version]) -> Vec<Version> {
-    let wanted = if kind == OperationKind::UpgradeCluster { Version::ge } else { Version::le };
+    let in_direction = if kind == OperationKind::UpgradeCluster { Version::ge } else { Version::le };
     let reachable = |target: &Version| {
-        running.iter().all(|version| wanted(target, version)) && running.iter().any(|version| version != target)
+        running.iter().all(|version| in_direction(target, version)) && running.iter().any(|version| version != target)
     };
     let mut targets: Vec<Version> = OFFERED.into_iter().filter(reachable).collect();
-    crate::order::sort_by_key(&mut targets, |target| std::cmp::Reverse(*target));
+    crate::sorting::sort_by_key(&mut targets, |target| std::cmp::Reverse(*target));
     targets
 }
 
 /// The newest release of the nearest line.
-fn proposed(kind: OperationKind, targets: &[Version]) -> Option<Version> {
+fn suggested_target(kind: OperationKind, targets: &[Version]) -> Option<Version> {
     let nearest = if kind == OperationKind::UpgradeCluster { targets.last() } else { targets.first() }?;
-    targets.iter().copied().find(|target| target.line() == nearest.line())
+    targets.iter().copied().find(|target| target.major_minor() == nearest.major_minor())
 }
 
 #[derive(Clone, Copy)]
-struct Form {
+struct UpgradeForm {
     kind: OperationKind,
     selected: RwSignal<String>,
-    typed: RwSignal<String>,
+    custom_version: RwSignal<String>,
     source: SourceFields,
     ignore_client_checks: RwSignal<bool>,
     task: Task,
 }
 
-impl Form {
+impl UpgradeForm {
     fn new(kind: OperationKind, cluster: &ClusterView, linked: &str) -> Self {
         let targets = targets(kind, &running_versions(cluster));
         let selected = match linked {
-            "" => proposed(kind, &targets),
+            "" => suggested_target(kind, &targets),
             _ => linked.parse().ok().filter(|version| targets.contains(version)),
         };
         Self {
             kind,
             selected: RwSignal::new(selected.map_or_else(|| OTHER.into(), |version| version.to_string())),
-            typed: RwSignal::new(linked.to_owned()),
+            custom_version: RwSignal::new(linked.to_owned()),
             source: SourceFields::for_new_members(),
             ignore_client_checks: RwSignal::new(false),
             task: Task::new(),
@@ -94,7 +94,7 @@ impl Form {
 
     fn version(self) -> Result<Version, String> {
         let selected = self.selected.get();
-        if selected == OTHER { self.typed.with(|typed| typed.trim().parse()) } else { selected.parse() }
+        if selected == OTHER { self.custom_version.with(|text| text.trim().parse()) } else { selected.parse() }
     }
 
     fn request(self, cluster: ClusterId) -> Result<PlanRequest, Vec<FieldError>> {
@@ -105,7 +105,7 @@ impl Form {
             ignore_client_checks: self.ignore_client_checks.get_untracked(),
             ..UpgradeParams::new(cluster, untrack(|| self.version()).map_err(invalid)?)
         };
-        request(self.kind, &params)
+        plan_request(self.kind, &params)
     }
 
     fn view(self, cluster: &ClusterView, plan: RwSignal<Option<PlanView>>) -> AnyView {
@@ -115,23 +115,25 @@ impl Form {
             versions if versions.is_empty() => format!("The version of {} is unknown.", cluster.name),
             versions => format!("{} runs etcd {versions}.", cluster.name),
         };
-        let listed = targets(self.kind, &running).into_iter().map(|version| (version.to_string(), version.to_string()));
-        let versions: Vec<_> = listed.chain([option(OTHER, "Other…")]).collect();
+        let known_versions =
+            targets(self.kind, &running).into_iter().map(|version| (version.to_string(), version.to_string()));
+        let versions: Vec<_> = known_versions.chain([option(OTHER, "Other…")]).collect();
         let is_other = memo(move || self.selected.with(|selected| selected == OTHER));
         let other = move || {
-            view! { <Field label="Other version" name="other_version" value=self.typed placeholder="3.6.14"/> }.boxed()
+            view! { <Field label="Other version" name="other_version" value=self.custom_version placeholder="3.6.14"/> }
+                .boxed()
         };
         let mut sources = source_options();
         sources.retain(|(value, _)| value != "installed");
         sources.insert(0, option("", "Automatic (package or download)"));
-        let (version_error, via_error) = (task.field("version"), task.field("via"));
+        let (version_error, via_error) = (task.field_error("version"), task.field_error("via"));
         let error = Signal::derive(move || version_error.get().or_else(|| via_error.get()));
         view! {
             <form
                 class="form wizard"
                 on:submit=move |event| {
                     event.prevent_default();
-                    ask(task, self.request(id.clone()), plan);
+                    request_plan(task, self.request(id.clone()), plan);
                 }
             >
                 <section class="panel" aria-label="Version">
@@ -142,14 +144,14 @@ impl Form {
                         <Select label="Target version" name="version" value=self.selected options=versions error=error/>
                         {move || is_other.get().then(&other)}
                     </div>
-                    {move || self.version().ok().map(marks)}
+                    {move || self.version().ok().map(known_issues)}
                     <p class="muted">{format!("Known issues as of {DATA_DATE}.")}</p>
                 </section>
                 <section class="panel" aria-label="Source">
                     <h2>"Source"</h2>
                     <div class="form-grid">
-                        <Select label="Binaries" name="source" value=self.source.source options=sources error=task.field("source")/>
-                        <Field label="Download URL" name="download_url" mono=true value=self.source.download_url error=task.field("download_url") hint="Leave empty to use the console's default."/>
+                        <Select label="Binaries" name="source" value=self.source.source options=sources error=task.field_error("source")/>
+                        <Field label="Download URL" name="download_url" mono=true value=self.source.download_url error=task.field_error("download_url") hint="Leave empty to use the console's default."/>
                     </div>
                 </section>
                 <section class="panel" aria-label="Clients">
@@ -157,7 +159,7 @@ impl Form {
                     <p class="muted">"The plan does not start if a Patroni node is too old for the target, or if v2 keys would be lost."</p>
                     <CheckBox label="Override failed client checks" name="ignore_client_checks" value=self.ignore_client_checks/>
                 </section>
-                {form_end(task)}
+                {form_footer(task)}
             </form>
         }
         .boxed()
@@ -170,16 +172,16 @@ mod tests {
     use quorate_domain::version::NEWEST;
 
     #[test]
-    fn the_newest_release_of_the_nearest_line_is_proposed() {
+    fn suggests_the_newest_release_of_the_nearest_minor_version() {
         let [_, v5, v6, v7] = NEWEST;
         let up = |running: &[Version]| {
-            proposed(OperationKind::UpgradeCluster, &targets(OperationKind::UpgradeCluster, running))
+            suggested_target(OperationKind::UpgradeCluster, &targets(OperationKind::UpgradeCluster, running))
         };
         assert_eq!(
             [up(&[Version::new(3, 5, 16)]), up(&[v5]), up(&[v5, v6]), up(&[v7])],
             [Some(v5), Some(v6), Some(v6), None]
         );
         let down = targets(OperationKind::DowngradeCluster, &[v7]);
-        assert_eq!(proposed(OperationKind::DowngradeCluster, &down), Some(v6));
+        assert_eq!(suggested_target(OperationKind::DowngradeCluster, &down), Some(v6));
     }
 }

@@ -19,7 +19,7 @@ use quorate_domain::{
     ApprovalId, ClusterId, Scope,
     approval::{
         ApprovalCheck, ApprovalDetail, ApprovalOutcome, ApprovalRequest, DecisionReason, TwoPersonRule,
-        TwoPersonRuleNow,
+        TwoPersonRuleStatus,
     },
 };
 use serde::Deserialize;
@@ -131,13 +131,13 @@ pub async fn withdraw_request(
 ///
 /// Disabling the rule creates an approval request. The current setting is in the cluster's `notes`.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/two-person-rule", tag = "approvals", params(("id" = ClusterId, Path)),
-    request_body = TwoPersonRule, responses((status = 200, body = TwoPersonRuleNow)))]
+    request_body = TwoPersonRule, responses((status = 200, body = TwoPersonRuleStatus)))]
 pub async fn set_two_person_rule(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
     Body(rule): Body<TwoPersonRule>,
-) -> Result<Json<TwoPersonRuleNow>, ApiProblem> {
+) -> Result<Json<TwoPersonRuleStatus>, ApiProblem> {
     let permit = state.console.auth.permit::<act::RunDangerous>(&caller.0, Scope::Cluster(id)).await?;
     Ok(Json(state.console.operations.set_two_person_rule(&permit, rule).await?))
 }

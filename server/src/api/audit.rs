@@ -6,7 +6,7 @@ use crate::{
         problem::ApiProblem,
     },
     state::AppState,
-    transfers::audit::{AuditFileQuery, exported},
+    transfers::audit::{AuditFileQuery, export_response},
 };
 use axum::{Json, extract::State, response::Response};
 use quorate_core::permit::act;
@@ -21,11 +21,11 @@ pub struct AuditQuery {
     /// The `next` value of the previous page.
     pub before: Option<i64>,
     /// Page size, at most 10000. More entries exist if `next` is not null.
-    #[serde(default = "page")]
+    #[serde(default = "default_page_size")]
     pub limit: u32,
 }
 
-fn page() -> u32 {
+fn default_page_size() -> u32 {
     100
 }
 
@@ -51,7 +51,7 @@ pub async fn list_audit_events(
     Params(query): Params<AuditQuery>,
 ) -> Result<Json<AuditPage>, ApiProblem> {
     let permit = caller.permit::<act::ViewAudit>(&state.console).await?;
-    Ok(Json(state.console.audit.audit_found(&permit, &filter, query.before, query.limit).await?))
+    Ok(Json(state.console.audit.search_audit(&permit, &filter, query.before, query.limit).await?))
 }
 
 /// Export the audit log
@@ -65,7 +65,7 @@ pub async fn export_audit_events(
     Params(filter): Params<AuditFilter>,
     Params(query): Params<AuditFileQuery>,
 ) -> Result<Response, ApiProblem> {
-    exported(&state, &caller.0, &filter, &query).await
+    export_response(&state, &caller.0, &filter, &query).await
 }
 
 /// Verify audit log integrity

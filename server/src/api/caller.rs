@@ -1,7 +1,7 @@
 //! Who calls the API, and how its input is read. Invariant: a bearer token and nothing else is a proof here; a cookie
 //! that comes along is not looked at. Input that cannot be read is a problem like any other, never plain text.
 
-use crate::{api::problem::ApiProblem, http::peer::source_in, state::AppState};
+use crate::{api::problem::ApiProblem, http::peer::client_address, state::AppState};
 use axum::{
     Json,
     extract::{FromRequest, FromRequestParts, Path, Query, Request, State, rejection::JsonRejection},
@@ -11,7 +11,7 @@ use axum::{
 use http::{HeaderMap, header, request::Parts};
 use quorate_core::{
     Console,
-    actor::{Actor, Via},
+    actor::{Actor, AuthMethod},
     permit::{Act, Permit},
 };
 use quorate_domain::{Problem, ProblemKind, Scope};
@@ -31,19 +31,19 @@ impl Caller {
 
 impl Caller {
     /// Which token asks, for what must not be shared with another one of the same name.
-    pub fn token(&self) -> String {
-        match &self.0.via {
-            Via::Token { id, .. } => id.to_string(),
+    pub fn token_id(&self) -> String {
+        match &self.0.auth_method {
+            AuthMethod::Token { id, .. } => id.to_string(),
             _ => self.0.label(),
         }
     }
 }
 
 /// The layer of every route that needs a token.
-pub async fn require(State(state): State<AppState>, mut request: Request, next: Next) -> Response {
-    let source = source_in(request.extensions());
+pub async fn require_token(State(state): State<AppState>, mut request: Request, next: Next) -> Response {
+    let source = client_address(request.extensions());
     let headers = request.headers().clone();
-    match bearer(&state, &headers, &source).await {
+    match authenticate_bearer(&state, &headers, &source).await {
         Ok(actor) => {
             request.extensions_mut().insert(Caller(actor));
             next.run(request).await
@@ -53,14 +53,14 @@ pub async fn require(State(state): State<AppState>, mut request: Request, next: 
 }
 
 /// The actor behind `Authorization: Bearer …`.
-pub async fn bearer(state: &AppState, headers: &HeaderMap, source: &str) -> Result<Actor, ApiProblem> {
-    let unknown = |title: &str| ApiProblem(Problem::new(ProblemKind::Unauthenticated, title));
+pub async fn authenticate_bearer(state: &AppState, headers: &HeaderMap, source: &str) -> Result<Actor, ApiProblem> {
+    let unauthenticated = |title: &str| ApiProblem(Problem::new(ProblemKind::Unauthenticated, title));
     let value = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let (scheme, token) = value
         .and_then(|value| value.split_once(' '))
-        .ok_or_else(|| unknown("Send a token as `Authorization: Bearer quorate_…`"))?;
+        .ok_or_else(|| unauthenticated("Send a token as `Authorization: Bearer quorate_…`"))?;
     if !scheme.eq_ignore_ascii_case("bearer") {
-        return Err(unknown("Send a token as `Authorization: Bearer quorate_…`"));
+        return Err(unauthenticated("Send a token as `Authorization: Bearer quorate_…`"));
     }
     Ok(state.console.auth.actor_for_token(token.trim(), source).await??)
 }
@@ -81,8 +81,8 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     type Rejection = ApiProblem;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, ApiProblem> {
-        let read = Json::<T>::from_request(request, state).await;
-        read.map(|Json(value)| Self(value)).map_err(|rejection| {
+        let result = Json::<T>::from_request(request, state).await;
+        result.map(|Json(value)| Self(value)).map_err(|rejection| {
             let title = match &rejection {
                 JsonRejection::MissingJsonContentType(_) => "Send JSON with Content-Type: application/json",
                 JsonRejection::BytesRejection(_) => "The request body is too large or incomplete",
@@ -90,17 +90,17 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
             };
             // serde's words name the field and the place; they never repeat a value that did not fail to parse, but
             // an unknown enum word or a mistyped number can be a secret in the wrong field.
-            let place = match &rejection {
-                JsonRejection::JsonDataError(error) => field_of(&error.body_text()),
+            let detail = match &rejection {
+                JsonRejection::JsonDataError(error) => field_hint(&error.body_text()),
                 _ => String::new(),
             };
-            Problem::new(ProblemKind::Invalid, title).with_detail(place).into()
+            Problem::new(ProblemKind::Invalid, title).with_detail(detail).into()
         })
     }
 }
 
 /// `hosts[0].target: invalid type: …` → "See `hosts[0].target`: …" without values.
-fn field_of(text: &str) -> String {
+fn field_hint(text: &str) -> String {
     let inner = text.rsplit_once("target type: ").map_or(text, |(_, inner)| inner);
     if let Some(start) = inner.find("missing field") {
         return inner[start..].split(" at line").next().unwrap_or_default().to_owned();
@@ -118,8 +118,9 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Params<T> {
     type Rejection = ApiProblem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiProblem> {
-        let read = Query::<T>::from_request_parts(parts, state).await;
-        read.map(|Query(value)| Self(value))
+        let result = Query::<T>::from_request_parts(parts, state).await;
+        result
+            .map(|Query(value)| Self(value))
             .map_err(|_| Problem::new(ProblemKind::Invalid, "Invalid query parameter").into())
     }
 }
@@ -160,11 +161,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rejected_body_names_the_place_and_never_a_value() {
+    fn body_error_names_the_field_but_never_a_value() {
         let text = "Failed to deserialize the JSON body into the target type: role: unknown variant `hunter2-secret`";
-        assert_eq!(field_of(text), "Check the field `role`.");
+        assert_eq!(field_hint(text), "Check the field `role`.");
         let text = "Failed to deserialize the JSON body into the target type: missing field `name` at line 1 column 2";
-        assert_eq!(field_of(text), "missing field `name`");
-        assert!(!field_of("something else `hunter2-secret`").contains("hunter2"));
+        assert_eq!(field_hint(text), "missing field `name`");
+        assert!(!field_hint("something else `hunter2-secret`").contains("hunter2"));
     }
 }

@@ -18,7 +18,7 @@ use quorate_domain::{
     operation::OperationKind,
     patroni::PatroniScope,
     quorum::Tolerance,
-    snapshots::Survivors,
+    snapshots::SurvivorSummary,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -46,7 +46,7 @@ pub async fn list_clusters(
     Ok(Json(state.console.clusters.filtered_fleet(&permit, &query.filter).await?))
 }
 
-async fn view(state: &AppState, caller: &Caller, id: ClusterId) -> Result<ClusterView, ApiProblem> {
+async fn cluster_view(state: &AppState, caller: &Caller, id: ClusterId) -> Result<ClusterView, ApiProblem> {
     let permit = state.console.auth.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
     Ok(state.console.clusters.cluster(&permit).await?)
 }
@@ -59,7 +59,7 @@ pub async fn get_cluster(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<Json<ClusterView>, ApiProblem> {
-    Ok(Json(view(&state, &caller, id).await?))
+    Ok(Json(cluster_view(&state, &caller, id).await?))
 }
 
 /// Summary of a cluster's health, for monitoring.
@@ -85,7 +85,7 @@ pub async fn get_cluster_status(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<Json<ClusterStatus>, ApiProblem> {
-    let view = view(&state, &caller, id).await?;
+    let view = cluster_view(&state, &caller, id).await?;
     let health = view.health();
     let ClusterView { taken_at, leader, tolerance, alarms, .. } = view;
     Ok(Json(ClusterStatus { health, taken_at, leader, tolerance, alarms }))
@@ -101,7 +101,7 @@ pub async fn list_cluster_members(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<Json<Vec<MemberView>>, ApiProblem> {
-    Ok(Json(view(&state, &caller, id).await?.members))
+    Ok(Json(cluster_view(&state, &caller, id).await?.members))
 }
 
 /// Which events.
@@ -111,11 +111,11 @@ pub struct PageQuery {
     /// The `seq` of the last event on the previous page.
     pub before: Option<i64>,
     /// Page size, at most 200.
-    #[serde(default = "page")]
+    #[serde(default = "default_page_size")]
     pub limit: u32,
 }
 
-fn page() -> u32 {
+fn default_page_size() -> u32 {
     50
 }
 
@@ -162,15 +162,15 @@ pub struct SurvivorsQuery {
 /// Inspects the data of each reachable member of a cluster that has lost quorum, and reports the data loss of each recovery
 /// option. The cluster's valid snapshots are included as options. Requires permission to run a quorum recovery.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/survivors", tag = "clusters",
-    params(("id" = ClusterId, Path), SurvivorsQuery), responses((status = 200, body = Survivors)))]
+    params(("id" = ClusterId, Path), SurvivorsQuery), responses((status = 200, body = SurvivorSummary)))]
 pub async fn list_cluster_survivors(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
     Params(query): Params<SurvivorsQuery>,
-) -> Result<Json<Survivors>, ApiProblem> {
-    let about = json!({"cluster": id});
-    let permit = state.console.operations.permit_run(&caller.0, OperationKind::RescueCluster.name(), &about).await?;
+) -> Result<Json<SurvivorSummary>, ApiProblem> {
+    let params = json!({"cluster": id});
+    let permit = state.console.operations.permit_run(&caller.0, OperationKind::RescueCluster.name(), &params).await?;
     Ok(Json(state.console.operations.survivors(&permit, &id, query.snapshot.as_ref()).await?))
 }
 
@@ -197,11 +197,11 @@ pub struct JournalQuery {
     /// The member's `cursor` from an earlier response. Returns the lines after the cursor instead of the most recent lines.
     pub after: Option<String>,
     /// Number of most recent lines per member, at most 5000.
-    #[serde(default = "lines")]
+    #[serde(default = "default_line_count")]
     pub lines: u32,
 }
 
-fn lines() -> u32 {
+fn default_line_count() -> u32 {
     200
 }
 
@@ -232,6 +232,6 @@ pub async fn forget_cluster(
     Id(id): Id<ClusterId>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = state.console.auth.permit::<act::ForgetClusters>(&caller.0, Scope::Cluster(id)).await?;
-    state.console.operations.forget_cluster(&permit).await?;
+    state.console.operations.remove_cluster(&permit).await?;
     Ok(StatusCode::NO_CONTENT)
 }

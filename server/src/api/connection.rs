@@ -10,10 +10,10 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use http::StatusCode;
-use quorate_core::{Material, permit::act};
+use quorate_core::{RawCredentials, permit::act};
 use quorate_domain::{
     ClusterId, HostId, Scope,
-    cluster::{Capability, ClusterMemberRecord, Reach},
+    cluster::{Capability, ClusterMemberRecord, ConnectionMode},
 };
 use serde::Deserialize;
 use utoipa::ToSchema;
@@ -37,7 +37,7 @@ pub async fn list_cluster_capabilities(
 #[serde(deny_unknown_fields)]
 pub struct ConnectionChange {
     /// Connection mode.
-    pub reach: Option<Reach>,
+    pub reach: Option<ConnectionMode>,
     /// New credentials. The CA, the certificate with its key, and the user with its password are each kept if omitted.
     pub credentials: Option<Credentials>,
 }
@@ -54,7 +54,7 @@ pub async fn set_cluster_connection(
     Body(change): Body<ConnectionChange>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = state.console.auth.permit::<act::RunDangerous>(&caller.0, Scope::Cluster(id)).await?;
-    let material = change.credentials.map(Material::from).unwrap_or_default();
+    let material = change.credentials.map(RawCredentials::from).unwrap_or_default();
     state.console.operations.set_connection(&permit, change.reach, material).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -45,10 +45,10 @@ pub async fn get_console_backups(
 pub async fn back_up_console(
     State(state): State<AppState>,
     caller: Caller,
-    Body(new): Body<NewConsoleBackup>,
+    Body(request): Body<NewConsoleBackup>,
 ) -> Result<(StatusCode, Json<ConsoleBackup>), ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
-    Ok((StatusCode::CREATED, Json(state.console.backups.back_up_console(&permit, new.vault.as_ref()).await?)))
+    Ok((StatusCode::CREATED, Json(state.console.backups.back_up_console(&permit, request.vault.as_ref()).await?)))
 }
 
 /// Set the console backup schedule
@@ -57,8 +57,8 @@ pub async fn back_up_console(
 pub async fn set_console_schedule(
     State(state): State<AppState>,
     caller: Caller,
-    Body(given): Body<NewConsoleSchedule>,
+    Body(schedule): Body<NewConsoleSchedule>,
 ) -> Result<Json<ConsoleSchedule>, ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
-    Ok(Json(state.console.backups.set_console_schedule(&permit, given).await?))
+    Ok(Json(state.console.backups.set_console_schedule(&permit, schedule).await?))
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use http::StatusCode;
-use quorate_core::{Material, permit::act};
+use quorate_core::{RawCredentials, permit::act};
 use quorate_domain::SecretId;
 use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
@@ -33,7 +33,7 @@ pub struct Credentials {
     pub password: Option<SecretString>,
 }
 
-impl From<Credentials> for Material {
+impl From<Credentials> for RawCredentials {
     fn from(Credentials { ca, certificate, key, user, password }: Credentials) -> Self {
         Self {
             ca: ca.unwrap_or_default(),
@@ -47,7 +47,8 @@ impl From<Credentials> for Material {
 
 /// Reference to stored credentials.
 #[derive(Serialize, ToSchema)]
-pub struct KeptCredentials {
+#[schema(as = KeptCredentials)]
+pub struct StoredCredentials {
     /// Pass this ID as `access` to `adopt_cluster`. Credentials that no cluster uses are deleted after one day.
     pub id: SecretId,
 }
@@ -56,13 +57,13 @@ pub struct KeptCredentials {
 ///
 /// Encrypts and stores the certificates and etcd login for a cluster that you want to adopt.
 #[utoipa::path(post, path = "/api/v1/credentials", tag = "clusters", request_body = Credentials,
-    responses((status = 201, body = KeptCredentials)))]
+    responses((status = 201, body = StoredCredentials)))]
 pub async fn keep_credentials(
     State(state): State<AppState>,
     caller: Caller,
     Body(request): Body<Credentials>,
-) -> Result<(StatusCode, Json<KeptCredentials>), ApiProblem> {
+) -> Result<(StatusCode, Json<StoredCredentials>), ApiProblem> {
     let permit = caller.permit::<act::RunDangerous>(&state.console).await?;
-    let id = state.console.clusters.keep_access(&permit, &request.into()).await?;
-    Ok((StatusCode::CREATED, Json(KeptCredentials { id })))
+    let id = state.console.clusters.store_credentials(&permit, &request.into()).await?;
+    Ok((StatusCode::CREATED, Json(StoredCredentials { id })))
 }

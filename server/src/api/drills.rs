@@ -38,10 +38,10 @@ pub async fn start_drill(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<SnapshotId>,
-    Body(wanted): Body<NewDrill>,
+    Body(request): Body<NewDrill>,
 ) -> Result<(StatusCode, Json<Drill>), ApiProblem> {
     let permit = state.console.auth.permit_snapshot::<act::TakeSnapshots>(&caller.0, &id).await?;
-    Ok((StatusCode::ACCEPTED, Json(state.console.backups.drill(&permit, &id, &wanted).await?)))
+    Ok((StatusCode::ACCEPTED, Json(state.console.backups.start_drill(&permit, &id, &request).await?)))
 }
 
 /// List restore drills
@@ -69,7 +69,7 @@ pub async fn get_drill(
     Id(id): Id<DrillId>,
 ) -> Result<Json<Drill>, ApiProblem> {
     let permit = state.console.auth.permit_drill::<act::ViewSnapshots>(&caller.0, &id).await?;
-    Ok(Json(state.console.backups.drill_of(&permit, &id).await?))
+    Ok(Json(state.console.backups.get_drill(&permit, &id).await?))
 }
 
 /// Cancel a restore drill

@@ -62,7 +62,7 @@ pub async fn put_etcd_user(
     path: Ids<ClusterId, String>,
     Body(PutEtcdUser { password, roles }): Body<PutEtcdUser>,
 ) -> Result<StatusCode, ApiProblem> {
-    change(&state, &caller, path, EtcdChange::PutUser { password, roles }).await
+    apply_change(&state, &caller, path, EtcdChange::PutUser { password, roles }).await
 }
 
 /// Delete an etcd user
@@ -75,7 +75,7 @@ pub async fn delete_etcd_user(
     caller: Caller,
     path: Ids<ClusterId, String>,
 ) -> Result<StatusCode, ApiProblem> {
-    change(&state, &caller, path, EtcdChange::DeleteUser).await
+    apply_change(&state, &caller, path, EtcdChange::DeleteUser).await
 }
 
 /// Create or change an etcd role
@@ -87,7 +87,7 @@ pub async fn put_etcd_role(
     path: Ids<ClusterId, String>,
     Body(role): Body<PutEtcdRole>,
 ) -> Result<StatusCode, ApiProblem> {
-    change(&state, &caller, path, EtcdChange::PutRole(role.permissions)).await
+    apply_change(&state, &caller, path, EtcdChange::PutRole(role.permissions)).await
 }
 
 /// Delete an etcd role
@@ -98,10 +98,10 @@ pub async fn delete_etcd_role(
     caller: Caller,
     path: Ids<ClusterId, String>,
 ) -> Result<StatusCode, ApiProblem> {
-    change(&state, &caller, path, EtcdChange::DeleteRole).await
+    apply_change(&state, &caller, path, EtcdChange::DeleteRole).await
 }
 
-async fn change(
+async fn apply_change(
     state: &AppState,
     caller: &Caller,
     Ids(id, name): Ids<ClusterId, String>,

@@ -63,10 +63,10 @@ pub async fn set_finding_settings(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
-    Body(new): Body<FindingSettings>,
+    Body(new_settings): Body<FindingSettings>,
 ) -> Result<Json<FindingSettings>, ApiProblem> {
-    let permit = state.console.auth.permit::<act::TendClusters>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.monitoring.change_settings(&permit, |settings| *settings = new).await?))
+    let permit = state.console.auth.permit::<act::ConfigureClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.monitoring.change_settings(&permit, |settings| *settings = new_settings).await?))
 }
 
 /// Which alerts.

@@ -23,11 +23,11 @@ use utoipa::IntoParams;
 #[into_params(parameter_in = Query)]
 pub struct TrendQuery {
     /// Step size in seconds: a multiple of 10, at most 1800.
-    #[serde(default = "step")]
+    #[serde(default = "default_step")]
     pub step: u32,
 }
 
-fn step() -> u32 {
+fn default_step() -> u32 {
     10
 }
 
@@ -57,7 +57,7 @@ pub async fn set_cluster_labels(
     Id(id): Id<ClusterId>,
     Body(labels): Body<Vec<String>>,
 ) -> Result<Json<Vec<String>>, ApiProblem> {
-    let permit = state.console.auth.permit::<act::TendClusters>(&caller.0, Scope::Cluster(id)).await?;
+    let permit = state.console.auth.permit::<act::ConfigureClusters>(&caller.0, Scope::Cluster(id)).await?;
     Ok(Json(state.console.clusters.set_labels(&permit, &labels).await?))
 }
 
@@ -70,10 +70,10 @@ pub async fn set_cluster_maintenance(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
-    Body(new): Body<NewMaintenance>,
+    Body(window): Body<NewMaintenance>,
 ) -> Result<Json<Maintenance>, ApiProblem> {
-    let permit = state.console.auth.permit::<act::TendClusters>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.clusters.set_maintenance(&permit, new).await?))
+    let permit = state.console.auth.permit::<act::ConfigureClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.clusters.set_maintenance(&permit, window).await?))
 }
 
 /// End a maintenance window early
@@ -84,7 +84,7 @@ pub async fn end_cluster_maintenance(
     caller: Caller,
     Id(id): Id<ClusterId>,
 ) -> Result<StatusCode, ApiProblem> {
-    let permit = state.console.auth.permit::<act::TendClusters>(&caller.0, Scope::Cluster(id)).await?;
+    let permit = state.console.auth.permit::<act::ConfigureClusters>(&caller.0, Scope::Cluster(id)).await?;
     state.console.clusters.end_maintenance(&permit).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -12,7 +12,7 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     HostCaId,
-    host_ca::{HostCa, KnownHostsLines, LinesTaken, NewHostCa},
+    host_ca::{HostCa, KnownHostsImportResult, KnownHostsLines, NewHostCa},
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -68,12 +68,12 @@ pub async fn remove_host_ca(
 ///
 /// Each host that is not yet trusted becomes trusted if its host key matches its entry in the lines.
 #[utoipa::path(post, path = "/api/v1/hosts/known-hosts", tag = "hosts", request_body = KnownHostsLines,
-    responses((status = 200, body = LinesTaken)))]
+    responses((status = 200, body = KnownHostsImportResult)))]
 pub async fn paste_known_hosts(
     State(state): State<AppState>,
     caller: Caller,
     Body(request): Body<KnownHostsLines>,
-) -> Result<Json<LinesTaken>, ApiProblem> {
+) -> Result<Json<KnownHostsImportResult>, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
     Ok(Json(state.console.hosts.paste_known_hosts(&permit, &request).await?))
 }

@@ -12,7 +12,7 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     HostId, HostTaskId, SshKeyId,
-    host::{ConsoleKey, Elevation, HostSummary, KeyPlaced, NewHost},
+    host::{ConsoleKey, Elevation, HostSummary, KeyInstallResult, NewHost},
     host_ca::KnownHostsLines,
     host_history::HostEvent,
     host_task::HostTask,
@@ -82,9 +82,10 @@ pub struct LoginPassword {
 
 /// Result of installing the console's SSH key.
 #[derive(Debug, Serialize, ToSchema)]
-pub struct PlacedKey {
+#[schema(as = PlacedKey)]
+pub struct InstalledKey {
     /// Whether the key was added or already present.
-    pub placed: KeyPlaced,
+    pub placed: KeyInstallResult,
 }
 
 /// Which hosts.
@@ -177,11 +178,11 @@ pub struct HistoryQuery {
     /// The `mark` of the last event on the previous page.
     pub before: Option<String>,
     /// Page size, at most 200.
-    #[serde(default = "page")]
+    #[serde(default = "default_page_size")]
     pub limit: u32,
 }
 
-fn page() -> u32 {
+fn default_page_size() -> u32 {
     50
 }
 
@@ -211,7 +212,7 @@ pub async fn forget_host(
     Id(id): Id<HostId>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    state.console.hosts.forget_host(&permit, &id).await?;
+    state.console.hosts.remove_host(&permit, &id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -297,7 +298,7 @@ pub async fn forget_host_task(
     Ids(id, task): Ids<HostId, HostTaskId>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    state.console.operations.forget_host_task(&permit, &id, &task).await?;
+    state.console.operations.discard_host_task(&permit, &id, &task).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -321,16 +322,16 @@ pub async fn set_sudo_password(
 ///
 /// Logs in to a trusted host once with a password and adds the console's public key to the user's authorized_keys.
 #[utoipa::path(post, path = "/api/v1/hosts/{id}/authorized-key", tag = "hosts", params(("id" = HostId, Path)),
-    request_body = LoginPassword, responses((status = 200, body = PlacedKey)))]
+    request_body = LoginPassword, responses((status = 200, body = InstalledKey)))]
 pub async fn place_ssh_key(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<HostId>,
     Body(request): Body<LoginPassword>,
-) -> Result<Json<PlacedKey>, ApiProblem> {
+) -> Result<Json<InstalledKey>, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    let placed = state.console.hosts.place_key(&permit, &id, &request.password).await?;
-    Ok(Json(PlacedKey { placed }))
+    let placed = state.console.hosts.install_console_key(&permit, &id, &request.password).await?;
+    Ok(Json(InstalledKey { placed }))
 }
 
 /// Get the console's public SSH key

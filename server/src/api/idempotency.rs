@@ -9,34 +9,34 @@ use std::{
 };
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
-const KEEP_MILLIS: u64 = 24 * 60 * 60 * 1000;
+const RETENTION_MILLIS: u64 = 24 * 60 * 60 * 1000;
 const MAX_KEYS: usize = 1000;
 
 /// What is known of one key.
 #[derive(Debug, Default)]
 pub struct Slot {
     /// The request it belongs to and the operation that came of it.
-    pub answered: Option<(String, OperationId)>,
+    pub started: Option<(String, OperationId)>,
 }
 
 type Slots = HashMap<(String, String), (Timestamp, Arc<AsyncMutex<Slot>>)>;
 
 /// The keys of all actors.
 #[derive(Clone, Debug, Default)]
-pub struct Idempotency(Arc<Mutex<Slots>>);
+pub struct IdempotencyCache(Arc<Mutex<Slots>>);
 
-impl Idempotency {
+impl IdempotencyCache {
     /// The slot of `actor`'s `key`, held until the guard drops.
     ///
     /// # Errors
     /// `Invalid` for a key that is empty or longer than 200 characters.
-    pub async fn hold(&self, actor: &str, key: &str, now: Timestamp) -> Result<OwnedMutexGuard<Slot>, Problem> {
+    pub async fn lock(&self, actor: &str, key: &str, now: Timestamp) -> Result<OwnedMutexGuard<Slot>, Problem> {
         if key.is_empty() || key.len() > 200 {
             return Err(Problem::new(ProblemKind::Invalid, "Idempotency-Key must be 1 to 200 characters long"));
         }
         let slot = {
             let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            slots.retain(|_, (at, _)| now.since(*at) < KEEP_MILLIS);
+            slots.retain(|_, (at, _)| now.since(*at) < RETENTION_MILLIS);
             if slots.len() >= MAX_KEYS
                 && let Some(oldest) = slots.iter().min_by_key(|(_, (at, _))| *at).map(|(key, _)| key.clone())
             {

@@ -21,8 +21,8 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     ClusterId, Problem, Scope,
+    json_u64::JsonU64,
     keys::{IndexState, Key, KeyPage, KeyQuery, KeySettings},
-    wide::Wide,
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -31,14 +31,14 @@ use utoipa::IntoParams;
 ///
 /// # Errors
 /// `Invalid` at `field`, with the place of the backslash that begins nothing.
-pub(super) fn written(field: &str, text: &str) -> Result<Key, Problem> {
-    text.parse().map_err(|bad| Problem::field(field, format!("Invalid key: {bad}")))
+pub(super) fn parse_key(field: &str, text: &str) -> Result<Key, Problem> {
+    text.parse().map_err(|error| Problem::field(field, format!("Invalid key: {error}")))
 }
 
 /// Which page of keys.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct PageQuery {
+pub struct ListKeysQuery {
     /// Key prefix. Default: all keys.
     #[serde(default)]
     #[param(value_type = Option<Key>)]
@@ -51,26 +51,26 @@ pub struct PageQuery {
     #[param(value_type = Option<Key>)]
     pub after: Option<String>,
     /// The `revision` of the first page, for consistent pagination. Applies when `source` is `etcd`.
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
     /// Page size, at most 1000.
-    #[serde(default = "page")]
+    #[serde(default = "default_page_size")]
     pub limit: u32,
     /// Sort by name in descending order. Requires the key index.
     #[serde(default)]
     pub descending: bool,
 }
 
-fn page() -> u32 {
+fn default_page_size() -> u32 {
     100
 }
 
-impl PageQuery {
-    fn read(self) -> Result<KeyQuery, Problem> {
+impl ListKeysQuery {
+    fn into_key_query(self) -> Result<KeyQuery, Problem> {
         let Self { prefix, separator, after, revision, limit, descending } = self;
         Ok(KeyQuery {
-            prefix: written("prefix", &prefix)?,
-            separator: written("separator", &separator)?,
-            after: after.map(|after| written("after", &after)).transpose()?,
+            prefix: parse_key("prefix", &prefix)?,
+            separator: parse_key("separator", &separator)?,
+            after: after.map(|after| parse_key("after", &after)).transpose()?,
             revision,
             limit,
             descending,
@@ -81,16 +81,16 @@ impl PageQuery {
 /// List keys and folders
 ///
 /// Sorted by name. Values are not included.
-#[utoipa::path(get, path = "/api/v1/clusters/{id}/keys", tag = "keys", params(("id" = ClusterId, Path), PageQuery),
+#[utoipa::path(get, path = "/api/v1/clusters/{id}/keys", tag = "keys", params(("id" = ClusterId, Path), ListKeysQuery),
     responses((status = 200, body = KeyPage)))]
 pub async fn list_keys(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
-    Params(query): Params<PageQuery>,
+    Params(query): Params<ListKeysQuery>,
 ) -> Result<Json<KeyPage>, ApiProblem> {
     let permit = state.console.auth.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.keys.keys_page(&permit, &query.read()?).await?))
+    Ok(Json(state.console.keys.keys_page(&permit, &query.into_key_query()?).await?))
 }
 
 /// Get the status of the key index

@@ -10,7 +10,7 @@ use crate::{
 use axum::{Json, extract::State};
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::oidc::{Oidc, OidcSettings, OidcTried};
+use quorate_domain::oidc::{Oidc, OidcSettings, OidcTestResult};
 use secrecy::SecretString;
 use serde::Deserialize;
 use utoipa::ToSchema;
@@ -18,7 +18,8 @@ use utoipa::ToSchema;
 /// Single sign-on settings and client secret.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct GivenOidc {
+#[schema(as = GivenOidc)]
+pub struct OidcSettingsRequest {
     /// The complete settings.
     pub settings: OidcSettings,
     /// The client secret. Omit it to keep the stored secret (same issuer only). An empty string deletes it.
@@ -36,12 +37,12 @@ pub async fn get_single_sign_on(State(state): State<AppState>, caller: Caller) -
 /// Update single sign-on settings
 ///
 /// Requires a token with the `destructive` scope, because control of the identity provider allows logging in as any user.
-#[utoipa::path(put, path = "/api/v1/single-sign-on", tag = "users", request_body = GivenOidc,
+#[utoipa::path(put, path = "/api/v1/single-sign-on", tag = "users", request_body = OidcSettingsRequest,
     responses((status = 204)))]
 pub async fn set_single_sign_on(
     State(state): State<AppState>,
     caller: Caller,
-    Body(GivenOidc { settings, client_secret }): Body<GivenOidc>,
+    Body(OidcSettingsRequest { settings, client_secret }): Body<OidcSettingsRequest>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
     state.console.auth.set_oidc(&permit, settings, client_secret).await?;
@@ -51,13 +52,13 @@ pub async fn set_single_sign_on(
 /// Test single sign-on settings
 ///
 /// Checks the settings against the identity provider. Nothing is changed.
-#[utoipa::path(post, path = "/api/v1/single-sign-on/try", tag = "users", request_body = GivenOidc,
-    responses((status = 200, body = OidcTried)))]
+#[utoipa::path(post, path = "/api/v1/single-sign-on/try", tag = "users", request_body = OidcSettingsRequest,
+    responses((status = 200, body = OidcTestResult)))]
 pub async fn try_single_sign_on(
     State(state): State<AppState>,
     caller: Caller,
-    Body(GivenOidc { settings, client_secret }): Body<GivenOidc>,
-) -> Result<Json<OidcTried>, ApiProblem> {
+    Body(OidcSettingsRequest { settings, client_secret }): Body<OidcSettingsRequest>,
+) -> Result<Json<OidcTestResult>, ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
-    Ok(Json(state.console.auth.try_oidc(&permit, settings, client_secret).await?))
+    Ok(Json(state.console.auth.test_oidc(&permit, settings, client_secret).await?))
 }

@@ -17,7 +17,7 @@ use http::{HeaderMap, StatusCode, header};
 use quorate_core::permit::act;
 use quorate_domain::{
     ApprovalId, ClusterId, OperationId, Problem, ProblemKind,
-    operation::{Choice, OperationDetail, OperationSummary, OutputLine},
+    operation::{OperationAction, OperationDetail, OperationSummary, OutputLine},
     plan::{StartOutcome, StartRequest},
 };
 use serde::Deserialize;
@@ -33,11 +33,11 @@ pub struct ListQuery {
     /// ID of the last operation on the previous page.
     pub before: Option<OperationId>,
     /// Page size, at most 200.
-    #[serde(default = "page")]
+    #[serde(default = "default_page_size")]
     pub limit: u32,
 }
 
-fn page() -> u32 {
+fn default_page_size() -> u32 {
     100
 }
 
@@ -80,18 +80,18 @@ pub async fn start_operation(
     Body(request): Body<StartRequest>,
 ) -> Result<Response, ApiProblem> {
     let Some(key) = headers.get("idempotency-key") else { return Ok(start(&state, &caller, request).await?.1) };
-    let unreadable =
+    let invalid_key =
         || Problem::new(ProblemKind::Invalid, "Idempotency-Key must contain only printable ASCII characters");
-    let key = key.to_str().map_err(|_| unreadable())?;
-    let text = serde_json::to_vec(&request).map_err(|_| unreadable())?;
-    let print = Sha256::digest(&text).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    let mut slot = state.idempotency.hold(&caller.token(), key, state.console.now()).await?;
-    match &slot.answered {
-        Some((known, operation)) if *known == print => Ok(accepted(operation)),
+    let key = key.to_str().map_err(|_| invalid_key())?;
+    let body = serde_json::to_vec(&request).map_err(|_| invalid_key())?;
+    let request_hash = Sha256::digest(&body).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let mut slot = state.idempotency.lock(&caller.token_id(), key, state.console.now()).await?;
+    match &slot.started {
+        Some((stored_hash, operation)) if *stored_hash == request_hash => Ok(started_response(operation)),
         Some(_) => Err(Problem::new(ProblemKind::Conflict, "This Idempotency-Key was used for another request").into()),
         None => {
             let (operation, response) = start(&state, &caller, request).await?;
-            slot.answered = operation.map(|operation| (print, operation));
+            slot.started = operation.map(|operation| (request_hash, operation));
             Ok(response)
         }
     }
@@ -105,22 +105,22 @@ async fn start(
     let permit = state.console.operations.permit_run(&caller.0, &request.kind, &request.params).await?;
     Ok(match state.console.operations.start(&permit, request).await? {
         StartOutcome::Started { operation } => {
-            let response = accepted(&operation);
+            let response = started_response(&operation);
             (Some(operation), response)
         }
         // The same again is the same request, so no key has to be remembered for it.
-        StartOutcome::Requested { request } => (None, requested(request)),
+        StartOutcome::Requested { request } => (None, approval_response(request)),
         StartOutcome::PlanChanged { plan } => (None, problem::plan_changed(plan)),
     })
 }
 
-fn accepted(operation: &OperationId) -> Response {
+fn started_response(operation: &OperationId) -> Response {
     let location = [(header::LOCATION, format!("/api/v1/operations/{operation}"))];
     let body = Json(StartOutcome::Started { operation: operation.clone() });
     (StatusCode::ACCEPTED, location, body).into_response()
 }
 
-fn requested(request: ApprovalId) -> Response {
+fn approval_response(request: ApprovalId) -> Response {
     let location = [(header::LOCATION, format!("/api/v1/approvals/{request}"))];
     (StatusCode::ACCEPTED, location, Json(StartOutcome::Requested { request })).into_response()
 }
@@ -179,13 +179,13 @@ pub async fn stream_operation_events(
     events::operation_stream(&state, &caller, &headers, id, after).await
 }
 
-async fn steer(
+async fn apply_action(
     state: &AppState,
     caller: &Caller,
     id: &OperationId,
-    choice: Choice,
+    choice: OperationAction,
 ) -> Result<Json<OperationSummary>, ApiProblem> {
-    Ok(Json(state.console.operations.steer(&caller.0, id, choice).await?))
+    Ok(Json(state.console.operations.apply_action(&caller.0, id, choice).await?))
 }
 
 macro_rules! steering {
@@ -199,7 +199,7 @@ macro_rules! steering {
                 caller: Caller,
                 Id(id): Id<OperationId>,
             ) -> Result<Json<OperationSummary>, ApiProblem> {
-                steer(&state, &caller, &id, Choice::$choice).await
+                apply_action(&state, &caller, &id, OperationAction::$choice).await
             }
         )+
     };
@@ -227,5 +227,5 @@ steering! {
     /// Finish an operation manually
     ///
     /// Ends the operation in the console. Use the runbook to complete the remaining steps.
-    hand_over_operation "/api/v1/operations/{id}/hand-over" HandOver;
+    hand_over_operation "/api/v1/operations/{id}/hand-over" FinishManually;
 }

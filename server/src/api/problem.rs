@@ -15,7 +15,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 const PROBLEM_JSON: &str = "application/problem+json";
-const OUTDATED: &str = "The request cannot be approved because its plan has changed";
+const OUTDATED_REQUEST_TITLE: &str = "The request cannot be approved because its plan has changed";
 
 /// A problem on its way out.
 #[derive(Debug)]
@@ -65,12 +65,12 @@ impl From<Problem> for ApiProblem {
 
 impl IntoResponse for ApiProblem {
     fn into_response(self) -> Response {
-        answer(self.0, None)
+        problem_response(self.0, None)
     }
 }
 
 /// What routing and layers refuse (wrong method, too large, too slow) comes as a problem, too.
-pub async fn complete(request: Request, next: Next) -> Response {
+pub async fn convert_rejections(request: Request, next: Next) -> Response {
     let response = next.run(request).await;
     let (kind, title) = match response.status() {
         StatusCode::METHOD_NOT_ALLOWED => (ProblemKind::Invalid, "Method not allowed for this path"),
@@ -93,17 +93,17 @@ pub async fn complete(request: Request, next: Next) -> Response {
 pub fn plan_changed(plan: Box<PlanView>) -> Response {
     let problem = Problem::new(ProblemKind::Conflict, "The plan has changed since it was created")
         .with_detail("Nothing was started. Review the plan in this response and send its digest and params.");
-    answer(problem, Some(plan))
+    problem_response(problem, Some(plan))
 }
 
 /// The facts moved since somebody asked for approval: 409 with the plan as it is now.
 pub fn request_outdated(plan: Box<PlanView>) -> Response {
-    let problem = Problem::new(ProblemKind::Conflict, OUTDATED)
+    let problem = Problem::new(ProblemKind::Conflict, OUTDATED_REQUEST_TITLE)
         .with_detail("Nothing was started. The requester must create a new plan and request approval again.");
-    answer(problem, Some(plan))
+    problem_response(problem, Some(plan))
 }
 
-fn answer(problem: Problem, plan: Option<Box<PlanView>>) -> Response {
+fn problem_response(problem: Problem, plan: Option<Box<PlanView>>) -> Response {
     let status = StatusCode::from_u16(problem.kind.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let (kind, seconds) = (problem.kind, problem.detail.parse::<u64>().ok());
     let mut response = (status, Json(ProblemBody::new(problem, plan))).into_response();

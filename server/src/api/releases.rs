@@ -9,7 +9,7 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use quorate_core::permit::act;
-use quorate_domain::version::Offer;
+use quorate_domain::version::VersionOffer;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -26,12 +26,12 @@ pub struct ReleaseQuery {
 ///
 /// Returns the installable versions, their known issues, and whether the download source has them.
 #[utoipa::path(get, path = "/api/v1/releases", tag = "clusters", params(ReleaseQuery),
-    responses((status = 200, body = Vec<Offer>)))]
+    responses((status = 200, body = Vec<VersionOffer>)))]
 pub async fn list_releases(
     State(state): State<AppState>,
     caller: Caller,
     Params(query): Params<ReleaseQuery>,
-) -> Result<Json<Vec<Offer>>, ApiProblem> {
+) -> Result<Json<Vec<VersionOffer>>, ApiProblem> {
     let permit = caller.permit::<act::RunDangerous>(&state.console).await?;
     Ok(Json(state.console.hosts.offered_versions(&permit, &query.download_url).await?))
 }

@@ -69,10 +69,10 @@ pub async fn create_schedule(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
-    Body(given): Body<NewSchedule>,
+    Body(request): Body<NewSchedule>,
 ) -> Result<(StatusCode, Json<Schedule>), ApiProblem> {
     let permit = state.console.auth.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
-    Ok((StatusCode::CREATED, Json(state.console.backups.create_schedule(&permit, given).await?)))
+    Ok((StatusCode::CREATED, Json(state.console.backups.create_schedule(&permit, request).await?)))
 }
 
 /// Update a snapshot schedule
@@ -85,10 +85,10 @@ pub async fn edit_schedule(
     State(state): State<AppState>,
     caller: Caller,
     Ids(id, schedule): Ids<ClusterId, ScheduleId>,
-    Body(given): Body<NewSchedule>,
+    Body(request): Body<NewSchedule>,
 ) -> Result<Json<Schedule>, ApiProblem> {
     let permit = state.console.auth.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.backups.edit_schedule(&permit, &schedule, given).await?))
+    Ok(Json(state.console.backups.edit_schedule(&permit, &schedule, request).await?))
 }
 
 /// Delete a snapshot schedule

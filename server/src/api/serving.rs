@@ -6,11 +6,11 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use quorate_core::permit::act;
-use quorate_domain::serving::Serving;
+use quorate_domain::serving::ServingInfo;
 
 /// Get the console's URL and TLS certificate
-#[utoipa::path(get, path = "/api/v1/serving", tag = "console", responses((status = 200, body = Serving)))]
-pub async fn get_serving(State(state): State<AppState>, caller: Caller) -> Result<Json<Serving>, ApiProblem> {
+#[utoipa::path(get, path = "/api/v1/serving", tag = "console", responses((status = 200, body = ServingInfo)))]
+pub async fn get_serving(State(state): State<AppState>, caller: Caller) -> Result<Json<ServingInfo>, ApiProblem> {
     let permit = caller.permit::<act::ViewClusters>(&state.console).await?;
     Ok(Json(state.console.auth.serving(&permit)))
 }

@@ -6,20 +6,20 @@ use crate::{
         problem::ApiProblem,
     },
     state::AppState,
-    transfers::snapshots::{SnapshotUpload, downloaded, uploaded},
+    transfers::snapshots::{SnapshotUpload, download_response, store_upload},
 };
 use axum::{Json, body::Body as RawBody, extract::State, response::Response};
 use http::{HeaderMap, Method, StatusCode};
 use quorate_core::{SnapshotFilter, permit::act};
 use quorate_domain::{
     ClusterId, Problem, Scope, SnapshotId, VaultId,
-    snapshots::{BackupHealth, Bundle, Snapshot, SnapshotCursor, SnapshotState},
+    snapshots::{BackupHealth, Snapshot, SnapshotBundle, SnapshotCursor, SnapshotState},
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 /// How many a page has where nobody says.
-const LIMIT: u32 = 50;
+const DEFAULT_PAGE_SIZE: u32 = 50;
 
 /// Which snapshots; all without anything.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -58,7 +58,7 @@ pub struct Protection {
 /// What becomes of a snapshot's bytes.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct Deletion {
+pub struct DeleteSnapshotQuery {
     /// Only remove the snapshot from the console, without deleting its files. Use this if the backup storage is permanently
     /// unavailable.
     #[serde(default)]
@@ -86,15 +86,15 @@ pub async fn list_snapshots(
     Params(query): Params<SnapshotQuery>,
 ) -> Result<Json<Vec<Snapshot>>, ApiProblem> {
     let permit = caller.permit::<act::ViewSnapshots>(&state.console).await?;
-    let SnapshotQuery { cluster, vault, state: wanted, after, limit } = query;
+    let SnapshotQuery { cluster, vault, state: state_filter, after, limit } = query;
     let after = after.map(|text| text.parse::<SnapshotCursor>()).transpose().map_err(|_| {
         Problem::field(
             "after",
             "Use the `at` and `id` of the last snapshot on the previous page, such as 1795000000000_sn-…",
         )
     })?;
-    let filter = SnapshotFilter { cluster, vault, state: wanted, after, ..SnapshotFilter::default() };
-    Ok(Json(state.console.backups.snapshots(&permit, &filter, limit.unwrap_or(LIMIT)).await?))
+    let filter = SnapshotFilter { cluster, vault, state: state_filter, after, ..SnapshotFilter::default() };
+    Ok(Json(state.console.backups.snapshots(&permit, &filter, limit.unwrap_or(DEFAULT_PAGE_SIZE)).await?))
 }
 
 /// Upload a snapshot
@@ -112,7 +112,7 @@ pub async fn upload_snapshot(
     headers: HeaderMap,
     body: RawBody,
 ) -> Result<(StatusCode, Json<Snapshot>), ApiProblem> {
-    Ok((StatusCode::CREATED, Json(uploaded(&state, &caller.0, query, &headers, body).await?)))
+    Ok((StatusCode::CREATED, Json(store_upload(&state, &caller.0, query, &headers, body).await?)))
 }
 
 /// Get a snapshot
@@ -131,12 +131,12 @@ pub async fn get_snapshot(
 ///
 /// Returns the manifest and member configurations stored with the snapshot. The configurations can contain secrets.
 #[utoipa::path(get, path = "/api/v1/snapshots/{id}/bundle", tag = "snapshots", params(("id" = SnapshotId, Path)),
-    responses((status = 200, body = Bundle)))]
+    responses((status = 200, body = SnapshotBundle)))]
 pub async fn get_snapshot_bundle(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<SnapshotId>,
-) -> Result<Json<Bundle>, ApiProblem> {
+) -> Result<Json<SnapshotBundle>, ApiProblem> {
     let permit = state.console.auth.permit_snapshot::<act::ReadSnapshots>(&caller.0, &id).await?;
     Ok(Json(state.console.backups.snapshot_bundle(&permit, &id).await?))
 }
@@ -145,13 +145,13 @@ pub async fn get_snapshot_bundle(
 ///
 /// Also deletes the files stored with it. If the backup storage is unavailable, the snapshot is kept unless `forget` is
 /// set.
-#[utoipa::path(delete, path = "/api/v1/snapshots/{id}", tag = "snapshots", params(("id" = SnapshotId, Path), Deletion),
+#[utoipa::path(delete, path = "/api/v1/snapshots/{id}", tag = "snapshots", params(("id" = SnapshotId, Path), DeleteSnapshotQuery),
     responses((status = 204)))]
 pub async fn delete_snapshot(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<SnapshotId>,
-    Params(Deletion { forget }): Params<Deletion>,
+    Params(DeleteSnapshotQuery { forget }): Params<DeleteSnapshotQuery>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = state.console.auth.permit_snapshot::<act::ManageSnapshots>(&caller.0, &id).await?;
     state.console.backups.delete_snapshot(&permit, &id, forget).await?;
@@ -172,7 +172,7 @@ pub async fn download_snapshot(
     method: Method,
     headers: HeaderMap,
 ) -> Result<Response, ApiProblem> {
-    downloaded(&state, &caller.0, &id, &method, &headers).await
+    download_response(&state, &caller.0, &id, &method, &headers).await
 }
 
 /// Set the deletion protection of a snapshot
@@ -256,6 +256,6 @@ pub async fn list_backups(
     caller: Caller,
 ) -> Result<Json<Vec<ClusterBackups>>, ApiProblem> {
     let permit = caller.permit::<act::ViewSnapshots>(&state.console).await?;
-    let all = state.console.backups.backup_healths(&permit).await?;
-    Ok(Json(all.into_iter().map(|(cluster, health)| ClusterBackups { cluster, health }).collect()))
+    let statuses = state.console.backups.backup_healths(&permit).await?;
+    Ok(Json(statuses.into_iter().map(|(cluster, health)| ClusterBackups { cluster, health }).collect()))
 }

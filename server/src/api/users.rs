@@ -11,7 +11,7 @@ use axum::{Json, extract::State};
 use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
-    Problem, ProblemKind, Role, RoleIn, UserId,
+    Problem, ProblemKind, Role, RoleAssignment, UserId,
     users::{LoginPolicy, OneTimeCode, UserSummary},
 };
 use serde::Deserialize;
@@ -81,7 +81,7 @@ pub async fn add_service_user(
     Body(request): Body<AddServiceUser>,
 ) -> Result<(StatusCode, Json<UserSummary>), ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
-    let added = state.console.auth.add_service_user(&permit, &request.name, request.role).await?;
+    let added = state.console.auth.add_service_account(&permit, &request.name, request.role).await?;
     Ok((StatusCode::CREATED, Json(added)))
 }
 
@@ -104,8 +104,8 @@ pub async fn change_user(
     if let Some(disabled) = request.disabled {
         changed = Some(state.console.auth.set_disabled(&permit, &id, disabled).await?);
     }
-    let nothing = || Problem::new(ProblemKind::Invalid, "Specify role, disabled, or both");
-    Ok(Json(changed.ok_or_else(nothing)?))
+    let no_changes = || Problem::new(ProblemKind::Invalid, "Specify role, disabled, or both");
+    Ok(Json(changed.ok_or_else(no_changes)?))
 }
 
 /// Reset a user's password
@@ -141,12 +141,12 @@ pub async fn delete_user(
 ///
 /// In clusters that are not listed, the user's console role applies.
 #[utoipa::path(get, path = "/api/v1/users/{id}/cluster-roles", tag = "users", params(("id" = UserId, Path)),
-    responses((status = 200, body = Vec<RoleIn>)))]
+    responses((status = 200, body = Vec<RoleAssignment>)))]
 pub async fn list_cluster_roles(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<UserId>,
-) -> Result<Json<Vec<RoleIn>>, ApiProblem> {
+) -> Result<Json<Vec<RoleAssignment>>, ApiProblem> {
     let permit = caller.permit::<act::ViewUsers>(&state.console).await?;
     Ok(Json(state.console.auth.cluster_roles(&permit, &id).await?))
 }
@@ -155,12 +155,12 @@ pub async fn list_cluster_roles(
 ///
 /// Ends all of the user's sessions. The role `none` hides the cluster from the user.
 #[utoipa::path(put, path = "/api/v1/users/{id}/cluster-roles", tag = "users", params(("id" = UserId, Path)),
-    request_body = Vec<RoleIn>, responses((status = 204)))]
+    request_body = Vec<RoleAssignment>, responses((status = 204)))]
 pub async fn set_cluster_roles(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<UserId>,
-    Body(roles): Body<Vec<RoleIn>>,
+    Body(roles): Body<Vec<RoleAssignment>>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
     state.console.auth.set_cluster_roles(&permit, &id, &roles).await?;

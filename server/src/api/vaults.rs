@@ -12,8 +12,8 @@ use http::StatusCode;
 use quorate_core::{backups::storage::NewVaultSecrets, permit::act};
 use quorate_domain::{
     VaultId,
-    snapshots::{NewVault, Vault, VaultPlace},
-    wide::Wide,
+    json_u64::JsonU64,
+    snapshots::{NewVault, Vault, VaultLocation},
 };
 use secrecy::SecretString;
 use serde::Deserialize;
@@ -22,13 +22,14 @@ use utoipa::ToSchema;
 /// Backup storage settings and secrets.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct GivenVault {
+#[schema(as = GivenVault)]
+pub struct StorageRequest {
     /// Name in the console.
     pub name: String,
     /// Storage location.
-    pub place: VaultPlace,
+    pub place: VaultLocation,
     /// Maximum total size of all snapshots, in bytes. Default: unlimited.
-    pub budget: Option<Wide>,
+    pub budget: Option<JsonU64>,
     /// The age recipient (`age1…`) to encrypt new snapshots for.
     pub recipient: Option<String>,
     /// Secret access key for S3-compatible storage. Omit it to keep the stored key.
@@ -44,10 +45,13 @@ pub struct GivenVault {
     pub identity: Option<SecretString>,
 }
 
-impl GivenVault {
+impl StorageRequest {
     fn split(self) -> (NewVault, NewVaultSecrets) {
         let Self { name, place, budget, recipient, secret_access_key, session_token, identity } = self;
-        (NewVault { name, place, budget, recipient }, NewVaultSecrets { secret_access_key, session_token, identity })
+        (
+            NewVault { name, location: place, budget, recipient },
+            NewVaultSecrets { secret_access_key, session_token, identity },
+        )
     }
 }
 
@@ -63,16 +67,16 @@ pub async fn list_vaults(State(state): State<AppState>, caller: Caller) -> Resul
 /// Add backup storage
 ///
 /// The location is tested before it is saved.
-#[utoipa::path(post, path = "/api/v1/vaults", tag = "snapshots", request_body = GivenVault,
+#[utoipa::path(post, path = "/api/v1/vaults", tag = "snapshots", request_body = StorageRequest,
     responses((status = 201, body = Vault)))]
 pub async fn create_vault(
     State(state): State<AppState>,
     caller: Caller,
-    Body(given): Body<GivenVault>,
+    Body(request): Body<StorageRequest>,
 ) -> Result<(StatusCode, Json<Vault>), ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
-    let (new, secrets) = given.split();
-    Ok((StatusCode::CREATED, Json(state.console.backups.create_vault(&permit, new, secrets).await?)))
+    let (vault, secrets) = request.split();
+    Ok((StatusCode::CREATED, Json(state.console.backups.create_vault(&permit, vault, secrets).await?)))
 }
 
 /// Get a backup storage location
@@ -91,16 +95,16 @@ pub async fn get_vault(
 ///
 /// The new settings are tested before they are saved.
 #[utoipa::path(put, path = "/api/v1/vaults/{id}", tag = "snapshots", params(("id" = VaultId, Path)),
-    request_body = GivenVault, responses((status = 200, body = Vault)))]
+    request_body = StorageRequest, responses((status = 200, body = Vault)))]
 pub async fn edit_vault(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<VaultId>,
-    Body(given): Body<GivenVault>,
+    Body(request): Body<StorageRequest>,
 ) -> Result<Json<Vault>, ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
-    let (new, secrets) = given.split();
-    Ok(Json(state.console.backups.edit_vault(&permit, &id, new, secrets).await?))
+    let (vault, secrets) = request.split();
+    Ok(Json(state.console.backups.edit_vault(&permit, &id, vault, secrets).await?))
 }
 
 /// Remove backup storage from the console
@@ -129,5 +133,5 @@ pub async fn try_vault(
     Id(id): Id<VaultId>,
 ) -> Result<Json<Vault>, ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
-    Ok(Json(state.console.backups.try_vault(&permit, &id).await?))
+    Ok(Json(state.console.backups.test_vault(&permit, &id).await?))
 }

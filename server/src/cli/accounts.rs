@@ -8,8 +8,8 @@ use clap::{Subcommand, ValueEnum};
 use nix::sys::termios::{self, LocalFlags, SetArg, Termios};
 use quorate_core::{Actor, Console, Permit, act, clock::SystemClock};
 use quorate_domain::{
-    ClusterRole, Role, RoleIn, Scope,
-    users::{LoginPolicy, RequiredFor, UserState},
+    ClusterRole, Role, RoleAssignment, Scope,
+    users::{LoginPolicy, TwoFactorRequirement, UserState},
 };
 use secrecy::SecretString;
 use std::{
@@ -20,7 +20,7 @@ use std::{
 
 /// Users.
 #[derive(Subcommand)]
-pub(super) enum User {
+pub(super) enum UserCommand {
     /// Create a user who can log in immediately
     ///
     /// For example: printf '%s' "$PASSWORD" | quorate user add --name anna --role admin --password-stdin
@@ -68,7 +68,7 @@ pub(super) enum User {
         /// Cluster name or ID
         cluster: String,
         /// none (hides the cluster from the user), viewer, operator, admin, or default (the console role)
-        role: ClusterChoice,
+        role: ClusterRoleArg,
     },
     /// Enable a disabled user or service account
     Enable {
@@ -104,15 +104,15 @@ pub(super) enum User {
     /// Set who must use two-factor authentication: nobody, admins or everyone
     RequireTotp {
         /// nobody, admins or everyone
-        of: Asked,
+        of: TotpRequirement,
     },
 }
 
 /// A role in a cluster, or none of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ClusterChoice(Option<ClusterRole>);
+pub(super) struct ClusterRoleArg(Option<ClusterRole>);
 
-impl FromStr for ClusterChoice {
+impl FromStr for ClusterRoleArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -125,69 +125,71 @@ impl FromStr for ClusterChoice {
 
 /// Of whom a second factor is asked.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-pub(super) enum Asked {
+pub(super) enum TotpRequirement {
     Nobody,
     Admins,
     Everyone,
 }
 
-pub(super) async fn console(settings: &Settings) -> Result<Console, StartError> {
-    let store = serve::open(settings).await?;
+pub(super) async fn open_console(settings: &Settings) -> Result<Console, StartError> {
+    let store = serve::open_store(settings).await?;
     Ok(serve::console(store, settings, Arc::new(SystemClock)))
 }
 
-pub(super) async fn user(command: User, settings: &Settings) -> Result<(), StartError> {
+pub(super) async fn run(command: UserCommand, settings: &Settings) -> Result<(), StartError> {
     match command {
-        User::Add { name, role, password_stdin } => {
+        UserCommand::Add { name, role, password_stdin } => {
             let password = read_password(password_stdin)?;
-            console(settings).await?.auth.add_user(&name, role, password).await?;
+            open_console(settings).await?.auth.add_user(&name, role, password).await?;
         }
-        User::Passwd { name, password_stdin } => {
+        UserCommand::Passwd { name, password_stdin } => {
             let password = read_password(password_stdin)?;
-            console(settings).await?.auth.set_password(&name, password).await?;
+            open_console(settings).await?.auth.set_password(&name, password).await?;
         }
-        other => change(other, &console(settings).await?).await?,
+        other => run_with_permit(other, &open_console(settings).await?).await?,
     }
     Ok(())
 }
 
 /// What is done by the methods that the browser and the API use, with a permit of whoever sits at this shell.
-async fn change(command: User, console: &Console) -> Result<(), StartError> {
+async fn run_with_permit(command: UserCommand, console: &Console) -> Result<(), StartError> {
     let permit = console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await?;
     match command {
-        User::AddService { name, role } => {
-            console.auth.add_service_user(&permit, &name, role).await?;
+        UserCommand::AddService { name, role } => {
+            console.auth.add_service_account(&permit, &name, role).await?;
         }
-        User::SetRole { name, role } => {
-            console.auth.set_role(&permit, &console.auth.user_named(&name).await?, role).await?;
+        UserCommand::SetRole { name, role } => {
+            console.auth.set_role(&permit, &console.auth.user_id_by_name(&name).await?, role).await?;
         }
-        User::SetClusterRole { name, cluster, role } => {
+        UserCommand::SetClusterRole { name, cluster, role } => {
             set_cluster_role(console, &permit, &name, &cluster, role).await?;
         }
-        User::Enable { name } => {
-            console.auth.set_disabled(&permit, &console.auth.user_named(&name).await?, false).await?;
+        UserCommand::Enable { name } => {
+            console.auth.set_disabled(&permit, &console.auth.user_id_by_name(&name).await?, false).await?;
         }
-        User::Disable { name } => {
-            console.auth.set_disabled(&permit, &console.auth.user_named(&name).await?, true).await?;
+        UserCommand::Disable { name } => {
+            console.auth.set_disabled(&permit, &console.auth.user_id_by_name(&name).await?, true).await?;
         }
-        User::ResetTotp { name } => {
-            console.auth.reset_second_factor(&permit, &console.auth.user_named(&name).await?).await?
+        UserCommand::ResetTotp { name } => {
+            console.auth.reset_second_factor(&permit, &console.auth.user_id_by_name(&name).await?).await?
         }
-        User::Unlock { name } => console.auth.unlock_user(&permit, &console.auth.user_named(&name).await?).await?,
-        User::EndSessions { name } => {
-            console.auth.end_sessions(&permit, &console.auth.user_named(&name).await?).await?;
+        UserCommand::Unlock { name } => {
+            console.auth.unlock_user(&permit, &console.auth.user_id_by_name(&name).await?).await?
         }
-        User::RequireTotp { of } => {
-            let second_factor = match of {
-                Asked::Nobody => RequiredFor::Nobody,
-                Asked::Admins => RequiredFor::Admins,
-                Asked::Everyone => RequiredFor::Everyone,
+        UserCommand::EndSessions { name } => {
+            console.auth.end_sessions(&permit, &console.auth.user_id_by_name(&name).await?).await?;
+        }
+        UserCommand::RequireTotp { of: requirement } => {
+            let second_factor = match requirement {
+                TotpRequirement::Nobody => TwoFactorRequirement::Nobody,
+                TotpRequirement::Admins => TwoFactorRequirement::Admins,
+                TotpRequirement::Everyone => TwoFactorRequirement::Everyone,
             };
             console.auth.set_login_policy(&permit, LoginPolicy { second_factor }).await?;
         }
-        User::List => list(console).await?,
-        User::Sessions => sessions(console).await?,
-        User::Add { .. } | User::Passwd { .. } => {}
+        UserCommand::List => list_users(console).await?,
+        UserCommand::Sessions => list_sessions(console).await?,
+        UserCommand::Add { .. } | UserCommand::Passwd { .. } => {}
     }
     Ok(())
 }
@@ -197,21 +199,22 @@ async fn set_cluster_role(
     permit: &Permit<act::ManageUsers>,
     name: &str,
     cluster: &str,
-    role: ClusterChoice,
+    role: ClusterRoleArg,
 ) -> Result<(), StartError> {
-    let user = console.auth.user_named(name).await?;
-    let cluster = console.auth.cluster_named(cluster).await?;
-    let view = console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await?;
-    let mut roles = console.auth.cluster_roles(&view, &user).await?;
-    roles.retain(|of| of.cluster != cluster);
-    roles.extend(role.0.map(|role| RoleIn { cluster, role }));
+    let user = console.auth.user_id_by_name(name).await?;
+    let cluster = console.auth.cluster_id_by_name(cluster).await?;
+    let view_permit = console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await?;
+    let mut roles = console.auth.cluster_roles(&view_permit, &user).await?;
+    roles.retain(|entry| entry.cluster != cluster);
+    roles.extend(role.0.map(|role| RoleAssignment { cluster, role }));
     Ok(console.auth.set_cluster_roles(permit, &user, &roles).await?)
 }
 
-async fn list(console: &Console) -> Result<(), StartError> {
+async fn list_users(console: &Console) -> Result<(), StartError> {
     let permit = console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await?;
     for user in console.auth.users(&permit).await? {
-        let clusters: Vec<String> = user.clusters.iter().map(|of| format!("{}={}", of.cluster, of.role)).collect();
+        let clusters: Vec<String> =
+            user.clusters.iter().map(|entry| format!("{}={}", entry.cluster, entry.role)).collect();
         let state = match user.state {
             UserState::Invited => "invited",
             UserState::Active => "active",
@@ -219,51 +222,52 @@ async fn list(console: &Console) -> Result<(), StartError> {
         };
         let factor = if user.second_factor { "totp" } else { "-" };
         let clusters = if clusters.is_empty() { "-".to_owned() } else { clusters.join(",") };
-        let kind = if user.kind.logs_in() { "person" } else { "service" };
+        let kind = if user.kind.can_log_in() { "person" } else { "service" };
         println!("{}\t{}\t{clusters}\t{factor}\t{state}\t{kind}", user.name, user.role);
     }
     Ok(())
 }
 
-async fn sessions(console: &Console) -> Result<(), StartError> {
+async fn list_sessions(console: &Console) -> Result<(), StartError> {
     let permit = console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await?;
     for session in console.auth.sessions(&permit, None, None).await? {
-        let (since, seen) = (session.since.to_utc_text(), session.seen.to_utc_text());
-        println!("{}\t{since}\t{seen}\t{}\t{}", session.name, session.source, session.browser);
+        let (since, last_seen) = (session.since.to_utc_text(), session.last_seen.to_utc_text());
+        println!("{}\t{since}\t{last_seen}\t{}\t{}", session.name, session.source, session.browser);
     }
     Ok(())
 }
 
 /// One line of standard input without its end; at a terminal it is asked for and not shown.
 fn read_password(from_pipe: bool) -> Result<SecretString, StartError> {
-    let failed = |source| StartError::System { what: "cannot read the password from standard input", source };
+    let read_error = |source| StartError::System { context: "cannot read the password from standard input", source };
     let stdin = std::io::stdin();
-    let hidden = if !from_pipe && stdin.is_terminal() { Some(Hidden::ask(&stdin).map_err(failed)?) } else { None };
+    let echo_guard =
+        if !from_pipe && stdin.is_terminal() { Some(EchoGuard::prompt(&stdin).map_err(read_error)?) } else { None };
     let mut line = String::new();
-    let read = stdin.lock().read_line(&mut line);
-    drop(hidden);
-    read.map_err(failed)?;
+    let result = stdin.lock().read_line(&mut line);
+    drop(echo_guard);
+    result.map_err(read_error)?;
     let end = line.trim_end_matches(['\r', '\n']).len();
     line.truncate(end);
     Ok(SecretString::from(line))
 }
 
 /// A terminal that does not show what is typed, until this is dropped.
-struct Hidden(Termios);
+struct EchoGuard(Termios);
 
-impl Hidden {
-    fn ask(stdin: &Stdin) -> std::io::Result<Self> {
+impl EchoGuard {
+    fn prompt(stdin: &Stdin) -> std::io::Result<Self> {
         eprint!("Password: ");
         std::io::stderr().flush()?;
-        let before = termios::tcgetattr(stdin)?;
-        let mut quiet = before.clone();
-        quiet.local_flags.remove(LocalFlags::ECHO);
-        termios::tcsetattr(stdin, SetArg::TCSANOW, &quiet)?;
-        Ok(Self(before))
+        let original = termios::tcgetattr(stdin)?;
+        let mut no_echo = original.clone();
+        no_echo.local_flags.remove(LocalFlags::ECHO);
+        termios::tcsetattr(stdin, SetArg::TCSANOW, &no_echo)?;
+        Ok(Self(original))
     }
 }
 
-impl Drop for Hidden {
+impl Drop for EchoGuard {
     fn drop(&mut self) {
         let _ = termios::tcsetattr(std::io::stdin(), SetArg::TCSANOW, &self.0);
         eprintln!();

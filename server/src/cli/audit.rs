@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 /// The audit trail.
 #[derive(Subcommand)]
-pub(super) enum Audit {
+pub(super) enum AuditCommand {
     /// Verify the hash chain of the entire audit log
     ///
     /// If an entry was modified or deleted, prints the first error and exits with status 1. Store the printed head on
@@ -20,17 +20,17 @@ pub(super) enum Audit {
     },
 }
 
-impl Audit {
+impl AuditCommand {
     pub(super) async fn run(self, settings: &Settings) -> Result<ExitCode, StartError> {
         let Self::Verify { from_anchor } = self;
-        let console = super::accounts::console(settings).await?;
+        let console = super::accounts::open_console(settings).await?;
         let permit = console.auth.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await?;
         let verdict = console.audit.verify_audit(&permit, &from_anchor).await?;
         println!("{}.", verdict.text);
         if !verdict.head.is_empty() {
-            let what = if verdict.is_whole() { "head" } else { "last valid entry" };
-            println!("{what}: {}", verdict.head);
+            let label = if verdict.is_intact() { "head" } else { "last valid entry" };
+            println!("{label}: {}", verdict.head);
         }
-        Ok(if verdict.is_whole() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+        Ok(if verdict.is_intact() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 }

@@ -1,12 +1,12 @@
 //! `quorate cluster …`: what is left to do at the console's own machine when the people who would have to agree are not to be had.
 
-use super::accounts::console;
+use super::accounts::open_console;
 use crate::{serve::StartError, settings::Settings};
 use clap::Subcommand;
 
 /// Clusters.
 #[derive(Subcommand)]
-pub(super) enum Cluster {
+pub(super) enum ClusterCommand {
     /// Disable a cluster's two-person rule without approval
     ///
     /// For emergencies: one user can then start operations that would need approval. The change is recorded in the audit
@@ -20,13 +20,13 @@ pub(super) enum Cluster {
     },
 }
 
-impl Cluster {
+impl ClusterCommand {
     pub(super) async fn run(self, settings: &Settings) -> Result<(), StartError> {
-        let console = console(settings).await?;
+        let console = open_console(settings).await?;
         match self {
             Self::TwoPersonRuleOff { cluster, reason } => {
-                let id = console.auth.cluster_named(&cluster).await?;
-                Ok(console.operations.switch_two_persons_off(&id, &reason).await?)
+                let id = console.auth.cluster_id_by_name(&cluster).await?;
+                Ok(console.operations.override_two_person_rule(&id, &reason).await?)
             }
         }
     }

@@ -18,7 +18,7 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 /// What a console that serves TLS answers to a request in the clear.
-const SPEAKS_TLS: u16 = 400;
+const TLS_REQUIRED_STATUS: u16 = 400;
 
 /// Check whether a running console is ready.
 #[derive(Args)]
@@ -34,45 +34,46 @@ impl Healthcheck {
         if address.ip().is_unspecified() {
             address.set_ip(if address.is_ipv4() { [127, 0, 0, 1].into() } else { [0, 0, 0, 0, 0, 0, 0, 1].into() });
         }
-        match tokio::time::timeout(Duration::from_secs(5), status(address)).await {
+        match tokio::time::timeout(Duration::from_secs(5), readiness_status(address)).await {
             Ok(Ok(200)) => ExitCode::SUCCESS,
-            Ok(Ok(status)) => failed(&format!("{address} returned HTTP {status}")),
-            Ok(Err(error)) => failed(&format!("{address}: {error}")),
-            Err(_) => failed(&format!("{address} timed out after 5 seconds")),
+            Ok(Ok(status)) => not_ready(&format!("{address} returned HTTP {status}")),
+            Ok(Err(error)) => not_ready(&format!("{address}: {error}")),
+            Err(_) => not_ready(&format!("{address} timed out after 5 seconds")),
         }
     }
 }
 
-fn failed(why: &str) -> ExitCode {
-    eprintln!("quorate: not ready: {why}");
+fn not_ready(reason: &str) -> ExitCode {
+    eprintln!("quorate: not ready: {reason}");
     ExitCode::FAILURE
 }
 
-async fn status(address: SocketAddr) -> std::io::Result<u16> {
-    let plain = ask(TcpStream::connect(address).await?, address).await?;
-    if plain != SPEAKS_TLS {
-        return Ok(plain);
+async fn readiness_status(address: SocketAddr) -> std::io::Result<u16> {
+    let plaintext_status = request_status(TcpStream::connect(address).await?, address).await?;
+    if plaintext_status != TLS_REQUIRED_STATUS {
+        return Ok(plaintext_status);
     }
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
     let config = config.map_err(std::io::Error::other)?.dangerous();
     let config = config.with_custom_certificate_verifier(Arc::new(AnyCertificate(provider))).with_no_client_auth();
     let stream = TcpStream::connect(address).await?;
-    ask(TlsConnector::from(Arc::new(config)).connect(ServerName::from(address.ip()), stream).await?, address).await
+    request_status(TlsConnector::from(Arc::new(config)).connect(ServerName::from(address.ip()), stream).await?, address)
+        .await
 }
 
-async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, address: SocketAddr) -> std::io::Result<u16> {
+async fn request_status(mut stream: impl AsyncRead + AsyncWrite + Unpin, address: SocketAddr) -> std::io::Result<u16> {
     let request = format!("GET /readyz HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut head = [0; 64];
-    let mut read = 0;
-    while read < head.len() {
-        match stream.read(&mut head[read..]).await? {
+    let mut filled = 0;
+    while filled < head.len() {
+        match stream.read(&mut head[filled..]).await? {
             0 => break,
-            more => read += more,
+            count => filled += count,
         }
     }
-    let line = String::from_utf8_lossy(&head[..read]);
+    let line = String::from_utf8_lossy(&head[..filled]);
     let code = line.split(' ').nth(1).and_then(|code| code.parse().ok());
     code.ok_or_else(|| std::io::Error::new(std::io::ErrorKind::InvalidData, "invalid HTTP response"))
 }
@@ -84,8 +85,8 @@ struct AnyCertificate(Arc<CryptoProvider>);
 impl ServerCertVerifier for AnyCertificate {
     fn verify_server_cert(
         &self,
-        _own: &CertificateDer<'_>,
-        _others: &[CertificateDer<'_>],
+        _end_entity: &CertificateDer<'_>,
+        _intermediates: &[CertificateDer<'_>],
         _name: &ServerName<'_>,
         _ocsp: &[u8],
         _now: UnixTime,

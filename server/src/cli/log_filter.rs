@@ -7,8 +7,8 @@ pub(super) fn parse(setting: &str) -> Result<EnvFilter, String> {
     let directives = setting.split(',').map(str::trim).filter(|directive| !directive.is_empty());
     let directives: Vec<String> = directives
         .map(|directive| match directive.rsplit_once('=') {
-            Some((target, name)) => format!("{target}={}", level(name)),
-            None => level(directive).to_owned(),
+            Some((target, name)) => format!("{target}={}", normalize_level(name)),
+            None => normalize_level(directive).to_owned(),
         })
         .collect();
     let is_unknown = |word: &String| {
@@ -20,7 +20,7 @@ pub(super) fn parse(setting: &str) -> Result<EnvFilter, String> {
     EnvFilter::try_new(directives.join(",")).map_err(|error| error.to_string())
 }
 
-fn level(name: &str) -> &str {
+fn normalize_level(name: &str) -> &str {
     match name.to_ascii_lowercase().as_str() {
         "warning" => "warn",
         "err" | "crit" | "critical" | "fatal" | "panic" => "error",

@@ -9,12 +9,12 @@ use quorate_core::{
     actor::Actor,
     clock::{Clock, SystemClock},
 };
-use quorate_domain::words::counted;
-use quorate_store::{Rotated, rotate_master_key};
+use quorate_domain::plural::pluralize;
+use quorate_store::{RotationReport, rotate_master_key};
 
 /// What secrets are sealed with.
 #[derive(Subcommand)]
-pub(super) enum Secrets {
+pub(super) enum SecretsCommand {
     /// Generate a new master key and re-encrypt all secrets
     ///
     /// Stop the console first. The previous key is kept next to the new key with the suffix `.old` until the console
@@ -23,17 +23,17 @@ pub(super) enum Secrets {
     Rotate,
 }
 
-impl Secrets {
+impl SecretsCommand {
     pub(super) async fn run(self, settings: &Settings) -> Result<(), StartError> {
         let Self::Rotate = self;
         let key = serve::key_file(settings);
         let now = SystemClock.now();
         let rotated = rotate_master_key(&settings.data_dir, key.as_deref(), &Actor::cli().label(), now).await?;
-        let Rotated { values, resumed, key, old } = rotated;
+        let RotationReport { values, resumed, key_path: key, old_key_path: old } = rotated;
         if resumed {
             println!("Completed the interrupted rotation. All secrets are encrypted with {}.", key.display());
         } else {
-            println!("Encrypted {} with the new key in {}.", counted(values, "value"), key.display());
+            println!("Encrypted {} with the new key in {}.", pluralize(values, "value"), key.display());
         }
         println!(
             "Keep a copy of the new key elsewhere. The previous key is in {}. Earlier console backups still \

@@ -1,18 +1,18 @@
 //! `quorate token …`. Invariant: a token is printed once, on standard output, alone; whatever else is said goes to standard error.
 
-use super::accounts::console;
+use super::accounts::open_console;
 use crate::{serve::StartError, settings::Settings};
 use clap::Subcommand;
 use quorate_core::{Actor, Console, act};
 use quorate_domain::{
     Role, Scope, TokenId,
-    tokens::{CreateToken, TokenExpiry, TokenStanding},
+    tokens::{CreateToken, TokenExpiry, TokenStatus},
 };
 use secrecy::ExposeSecret;
 
 /// Tokens.
 #[derive(Subcommand)]
-pub(super) enum Token {
+pub(super) enum TokenCommand {
     /// Create an API token and print it (shown only once)
     ///
     /// A token created with this command can also manage users and tokens, if its role allows that and it is not limited to
@@ -48,24 +48,24 @@ pub(super) enum Token {
     },
 }
 
-pub(super) async fn token(command: Token, settings: &Settings) -> Result<(), StartError> {
-    let console = console(settings).await?;
+pub(super) async fn run(command: TokenCommand, settings: &Settings) -> Result<(), StartError> {
+    let console = open_console(settings).await?;
     match command {
-        Token::Create { name, role, destructive, cluster, expires, user } => {
+        TokenCommand::Create { name, role, destructive, cluster, expires, user } => {
             let mut clusters = Vec::new();
             for name in &cluster {
-                clusters.push(console.auth.cluster_named(name).await?);
+                clusters.push(console.auth.cluster_id_by_name(name).await?);
             }
-            let wanted = CreateToken { destructive, clusters, expires, ..CreateToken::new(name, role) };
-            let (summary, token) = console.auth.create_token_for(user.as_deref(), wanted).await?;
+            let request = CreateToken { destructive, clusters, expires, ..CreateToken::new(name, role) };
+            let (summary, token) = console.auth.create_token_for(user.as_deref(), request).await?;
             match summary.expires_at {
-                Some(end) => eprintln!("quorate: this token expires on {}", end.to_utc_text()),
+                Some(expires_at) => eprintln!("quorate: this token expires on {}", expires_at.to_utc_text()),
                 None => eprintln!("quorate: this token never expires; revoke it when it is no longer needed"),
             }
             println!("{}", token.expose_secret());
         }
-        Token::List => list(&console).await?,
-        Token::Revoke { id } => {
+        TokenCommand::List => list(&console).await?,
+        TokenCommand::Revoke { id } => {
             let permit = console.auth.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await?;
             console.auth.revoke_token(&permit, &id).await?;
         }
@@ -79,17 +79,17 @@ async fn list(console: &Console) -> Result<(), StartError> {
     for token in console.auth.tokens(&permit).await? {
         let clusters: Vec<String> = token.clusters.iter().map(ToString::to_string).collect();
         let clusters = if clusters.is_empty() { "all".to_owned() } else { clusters.join(",") };
-        let end = match (token.expires_at, token.standing(now)) {
-            (Some(end), TokenStanding::Expired) => format!("expired {}", end.to_utc_text()),
-            (Some(end), _) => end.to_utc_text(),
+        let expiry = match (token.expires_at, token.status(now)) {
+            (Some(expiry), TokenStatus::Expired) => format!("expired {}", expiry.to_utc_text()),
+            (Some(expiry), _) => expiry.to_utc_text(),
             (None, _) => "never".to_owned(),
         };
-        let used = token.last_used.map_or_else(|| "never".to_owned(), |used| used.to_utc_text());
+        let last_used = token.last_used.map_or_else(|| "never".to_owned(), |last_used| last_used.to_utc_text());
         let source = if token.last_source.is_empty() { "-" } else { &token.last_source };
         let role = if token.destructive { format!("{},destructive", token.role) } else { token.role.to_string() };
         println!(
-            "{}\t{}\t{}\t{role}\t{clusters}\t{end}\t{used}\t{source}\t{}",
-            token.id, token.name, token.owner, token.made_by
+            "{}\t{}\t{}\t{role}\t{clusters}\t{expiry}\t{last_used}\t{source}\t{}",
+            token.id, token.name, token.owner, token.created_by
         );
     }
     Ok(())

@@ -46,17 +46,17 @@ impl<'de> Deserialize<'de> for Cidr {
 mod tests {
     use super::*;
 
-    fn holds(network: &str, address: &str) -> bool {
+    fn contains(network: &str, address: &str) -> bool {
         network.parse::<Cidr>().expect(network).contains(address.parse().expect(address))
     }
 
     #[test]
-    fn networks_hold_their_addresses() {
-        assert!(holds("10.0.0.0/8", "10.200.3.4") && !holds("10.0.0.0/8", "11.0.0.1"));
-        assert!(holds("10.0.0.1", "10.0.0.1") && !holds("10.0.0.1", "10.0.0.2"));
-        assert!(holds("10.0.0.1", "::ffff:10.0.0.1"));
-        assert!(holds("fd00::/8", "fd12::1") && !holds("fd00::/8", "fe80::1"));
-        assert!(holds("0.0.0.0/0", "1.2.3.4") && !holds("0.0.0.0/0", "::1"));
+    fn networks_contain_their_addresses() {
+        assert!(contains("10.0.0.0/8", "10.200.3.4") && !contains("10.0.0.0/8", "11.0.0.1"));
+        assert!(contains("10.0.0.1", "10.0.0.1") && !contains("10.0.0.1", "10.0.0.2"));
+        assert!(contains("10.0.0.1", "::ffff:10.0.0.1"));
+        assert!(contains("fd00::/8", "fd12::1") && !contains("fd00::/8", "fe80::1"));
+        assert!(contains("0.0.0.0/0", "1.2.3.4") && !contains("0.0.0.0/0", "::1"));
         for bad in ["", "x", "10.0.0.0/33", "10.0.0.0/-1", "10.0.0.0/"] {
             assert!(bad.parse::<Cidr>().is_err(), "{bad}");
         }

@@ -15,7 +15,7 @@ use crate::{api::problem::ApiProblem, sign_on};
 /// The layer.
 pub async fn check(request: Request, next: Next) -> Response {
     let path = request.uri().path();
-    if is_page_load(request.method(), path) || made_here(request.headers()) {
+    if is_page_load(request.method(), path) || is_same_origin(request.headers()) {
         next.run(request).await
     } else {
         tracing::warn!(path, "rejected a cross-site request");
@@ -34,12 +34,12 @@ fn is_page_load(method: &Method, path: &str) -> bool {
         && !path.starts_with("/rpc/")
         && !path.starts_with("/transfers/")
         && path != "/events"
-        && path != sign_on::AGAIN
+        && path != sign_on::REAUTH
 }
 
 /// Whether the browser says that the request comes from this site. Programs other than browsers send neither header,
 /// and nobody makes them send a cookie unawares.
-fn made_here(headers: &HeaderMap) -> bool {
+fn is_same_origin(headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let site_ok = text("sec-fetch-site".parse::<http::HeaderName>().unwrap_or(header::ORIGIN))
         .is_none_or(|site| matches!(site, "same-origin" | "none"));
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_may_be_linked_to_and_a_file_may_not() {
+    fn allows_cross_site_links_to_pages_but_not_to_files() {
         assert!(is_page_load(&Method::GET, "/clusters/c-1/keys"));
         for path in ["/transfers/clusters/c-1/value", "/rpc/keys_page", "/events", "/login/oidc/again"] {
             assert!(!is_page_load(&Method::GET, path), "{path}");
@@ -64,7 +64,7 @@ mod tests {
         assert!(!is_page_load(&Method::POST, "/login"));
     }
 
-    fn made(site: Option<&str>, origin: Option<&str>) -> bool {
+    fn same_origin(site: Option<&str>, origin: Option<&str>) -> bool {
         let mut headers = HeaderMap::new();
         headers.insert(header::HOST, "q.example".parse().expect("value"));
         if let Some(site) = site {
@@ -73,18 +73,18 @@ mod tests {
         if let Some(origin) = origin {
             headers.insert(header::ORIGIN, origin.parse().expect("value"));
         }
-        made_here(&headers)
+        is_same_origin(&headers)
     }
 
     #[test]
-    fn both_headers_must_agree_when_they_are_there() {
-        assert!(made(Some("same-origin"), Some("https://q.example")));
-        assert!(made(None, Some("http://Q.example")));
-        assert!(made(None, None));
-        assert!(!made(Some("cross-site"), None));
-        assert!(!made(Some("same-site"), Some("https://q.example")));
-        assert!(!made(Some("same-origin"), Some("https://evil.example")));
-        assert!(!made(None, Some("null")));
-        assert!(!made(None, Some("https://q.example.evil")));
+    fn requires_every_present_header_to_be_same_origin() {
+        assert!(same_origin(Some("same-origin"), Some("https://q.example")));
+        assert!(same_origin(None, Some("http://Q.example")));
+        assert!(same_origin(None, None));
+        assert!(!same_origin(Some("cross-site"), None));
+        assert!(!same_origin(Some("same-site"), Some("https://q.example")));
+        assert!(!same_origin(Some("same-origin"), Some("https://evil.example")));
+        assert!(!same_origin(None, Some("null")));
+        assert!(!same_origin(None, Some("https://q.example.evil")));
     }
 }

@@ -18,27 +18,27 @@ use std::{net::IpAddr, sync::Arc};
 
 /// The client's address, for throttling, audit rows and the metrics gate.
 #[derive(Clone, Copy, Debug)]
-pub struct Source(pub IpAddr);
+pub struct ClientAddress(pub IpAddr);
 
 /// The client's address in words; empty where the layer did not run.
-pub fn source_in(extensions: &Extensions) -> String {
-    extensions.get::<Source>().map(|source| source.0.to_string()).unwrap_or_default()
+pub fn client_address(extensions: &Extensions) -> String {
+    extensions.get::<ClientAddress>().map(|source| source.0.to_string()).unwrap_or_default()
 }
 
 /// What the layer needs to know.
 #[derive(Clone, Debug)]
-pub struct Site {
+pub struct PeerPolicy {
     /// The URL people type.
     pub public_url: PublicUrl,
     /// Whose `X-Forwarded-For` is believed.
-    pub trusted: Arc<[Cidr]>,
+    pub trusted_proxies: Arc<[Cidr]>,
     /// The console speaks TLS itself, so that anybody may come.
-    pub open: bool,
+    pub serves_tls: bool,
 }
 
-impl Site {
+impl PeerPolicy {
     fn trusts(&self, address: IpAddr) -> bool {
-        self.trusted.iter().any(|cidr| cidr.contains(address))
+        self.trusted_proxies.iter().any(|cidr| cidr.contains(address))
     }
 
     /// The client behind `peer`: the last forwarded address that is not a trusted proxy itself.
@@ -62,36 +62,37 @@ impl Site {
 }
 
 /// The layer.
-pub async fn check(State(site): State<Site>, mut request: Request, next: Next) -> Response {
+pub async fn check(State(policy): State<PeerPolicy>, mut request: Request, next: Next) -> Response {
     let Some(ConnectInfo(Peer(peer))) = request.extensions().get::<ConnectInfo<Peer>>().copied() else {
         return ApiProblem(Problem::new(ProblemKind::Internal, "Cannot determine the client address")).into_response();
     };
     let peer = peer.ip().to_canonical();
-    let client = site.client(peer, request.headers()).to_canonical();
-    request.extensions_mut().insert(Source(client));
+    let client = policy.client(peer, request.headers()).to_canonical();
+    request.extensions_mut().insert(ClientAddress(client));
     // A balancer's probe knows the address only, and these answers say nothing.
     if matches!(request.uri().path(), "/healthz" | "/readyz") {
         return next.run(request).await;
     }
     let host = request.uri().authority().map(http::uri::Authority::as_str);
     let host = host.or_else(|| request.headers().get(header::HOST).and_then(|value| value.to_str().ok()));
-    if !host.is_some_and(|host| site.public_url.accepts_host(host)) {
+    if !host.is_some_and(|host| policy.public_url.accepts_host(host)) {
         let problem = Problem::new(ProblemKind::Forbidden, "Host name not allowed")
-            .with_detail(format!("The console's URL is {}. To change it, set --public-url.", site.public_url));
+            .with_detail(format!("The console's URL is {}. To change it, set --public-url.", policy.public_url));
         return ApiProblem(problem).into_response();
     }
-    if !site.open && !peer.is_loopback() && !site.trusts(peer) {
+    if !policy.serves_tls && !peer.is_loopback() && !policy.trusts(peer) {
         let problem = Problem::new(
             ProblemKind::Forbidden,
             "This console accepts connections only from a trusted proxy or from localhost",
         )
-        .with_detail(format!("Use {}. To trust a proxy, set --trusted-proxy.", site.public_url));
+        .with_detail(format!("Use {}. To trust a proxy, set --trusted-proxy.", policy.public_url));
         return ApiProblem(problem).into_response();
     }
     // HTTP/2 names the host elsewhere; who compares it with an origin looks here.
-    let named = request.uri().authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok());
-    if let Some(named) = named {
-        request.headers_mut().entry(header::HOST).or_insert(named);
+    let authority_header =
+        request.uri().authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok());
+    if let Some(authority_header) = authority_header {
+        request.headers_mut().entry(header::HOST).or_insert(authority_header);
     }
     next.run(request).await
 }
@@ -103,11 +104,15 @@ mod tests {
     #[test]
     fn forwarded_addresses_count_only_from_a_trusted_proxy() {
         let trusted: Arc<[Cidr]> = ["10.0.0.0/8".parse().expect("cidr")].into();
-        let site = Site { public_url: PublicUrl::plain(([127, 0, 0, 1], 3000).into()), trusted, open: false };
+        let policy = PeerPolicy {
+            public_url: PublicUrl::plain(([127, 0, 0, 1], 3000).into()),
+            trusted_proxies: trusted,
+            serves_tls: false,
+        };
         let client = |peer: &str, forwarded: &str| {
             let mut headers = HeaderMap::new();
             headers.insert("x-forwarded-for", forwarded.parse().expect("value"));
-            site.client(peer.parse().expect("address"), &headers).to_string()
+            policy.client(peer.parse().expect("address"), &headers).to_string()
         };
         assert_eq!(client("192.0.2.9", "1.2.3.4"), "192.0.2.9");
         assert_eq!(client("10.0.0.1", "1.2.3.4"), "1.2.3.4");

@@ -17,13 +17,13 @@ pub struct PublicUrl {
 
 impl PublicUrl {
     /// The URL of a console that is reached at the address it listens on.
-    pub fn of(listen: SocketAddr, https: bool) -> Self {
-        Self { https, authority: normal(&listen.to_string(), https) }
+    pub fn from_listen(listen: SocketAddr, https: bool) -> Self {
+        Self { https, authority: normalize(&listen.to_string(), https) }
     }
 
     /// The same in the clear.
     pub fn plain(listen: SocketAddr) -> Self {
-        Self::of(listen, false)
+        Self::from_listen(listen, false)
     }
 
     /// The name or address that people type, without a port.
@@ -37,18 +37,18 @@ impl PublicUrl {
 
     /// The port people come to.
     pub fn port(&self) -> u16 {
-        let own = if self.https { 443 } else { 80 };
-        self.authority.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(own)
+        let default_port = if self.https { 443 } else { 80 };
+        self.authority.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(default_port)
     }
 
     /// Whether people come over TLS.
-    pub fn https(&self) -> bool {
+    pub fn is_https(&self) -> bool {
         self.https
     }
 
     /// Whether a `Host` header names it by this very URL.
     pub fn is_host(&self, host: &str) -> bool {
-        normal(host, self.https) == self.authority
+        normalize(host, self.https) == self.authority
     }
 
     /// Whether a `Host` header names this console: by its URL, or by a loopback name. Any other name is somebody
@@ -59,10 +59,10 @@ impl PublicUrl {
 }
 
 /// Small letters, without the scheme's own port.
-fn normal(authority: &str, https: bool) -> String {
-    let small = authority.to_ascii_lowercase();
-    let own_port = if https { ":443" } else { ":80" };
-    small.strip_suffix(own_port).map_or(small.clone(), str::to_owned)
+fn normalize(authority: &str, https: bool) -> String {
+    let lowercase = authority.to_ascii_lowercase();
+    let default_port = if https { ":443" } else { ":80" };
+    lowercase.strip_suffix(default_port).map_or(lowercase.clone(), str::to_owned)
 }
 
 fn is_loopback_name(host: &str) -> bool {
@@ -90,18 +90,18 @@ impl FromStr for PublicUrl {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("'{text}' is not an origin; write it as https://quorate.example.net, without a path");
-        let uri: http::Uri = text.parse().map_err(|_| wrong())?;
+        let invalid = || format!("'{text}' is not an origin; write it as https://quorate.example.net, without a path");
+        let uri: http::Uri = text.parse().map_err(|_| invalid())?;
         let https = match uri.scheme_str() {
             Some("https") => true,
             Some("http") => false,
-            _ => return Err(wrong()),
+            _ => return Err(invalid()),
         };
-        let authority = uri.authority().ok_or_else(wrong)?.as_str();
+        let authority = uri.authority().ok_or_else(invalid)?.as_str();
         if uri.path() != "/" || uri.query().is_some() || text.contains('#') || authority.contains('@') {
-            return Err(wrong());
+            return Err(invalid());
         }
-        Ok(Self { https, authority: normal(authority, https) })
+        Ok(Self { https, authority: normalize(authority, https) })
     }
 }
 
@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_own_and_loopback_names_are_accepted() {
+    fn accepts_only_the_public_host_and_loopback_names() {
         let url: PublicUrl = "https://Quorate.Example.net".parse().expect("url");
         for good in ["quorate.example.net", "QUORATE.example.net:443", "localhost:3000", "127.0.0.1", "[::1]:3000"] {
             assert!(url.accepts_host(good), "{good}");
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn only_origins_are_urls() {
+    fn public_url_must_be_an_origin() {
         assert_eq!("https://q.example:443/".parse::<PublicUrl>().expect("url").to_string(), "https://q.example");
         for bad in ["q.example", "ftp://q", "https://q/x", "https://u@q", "https://q?x", ""] {
             assert!(bad.parse::<PublicUrl>().is_err(), "{bad}");

@@ -10,7 +10,7 @@ use axum::{
     response::Response,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, header};
-use quorate_core::{Console, CoreError, KNOWN_SECONDS, auth::sessions::HALFWAY_MILLIS};
+use quorate_core::{Console, CoreError, KNOWN_BROWSER_TTL_SECONDS, auth::sessions::PENDING_LOGIN_TTL_MILLIS};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     fmt,
@@ -19,34 +19,34 @@ use std::{
 use tower_sessions::{cookie::Cookie, session::Id};
 
 /// Browsers drop what is larger, with its name and attributes.
-const VALUE_MAX: usize = 3800;
+const MAX_VALUE_BYTES: usize = 3800;
 const CLEAR_SITE_DATA: HeaderName = HeaderName::from_static("clear-site-data");
 
 /// What is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kept {
+pub(super) enum CookieKind {
     /// What the browser is known by.
-    Known,
+    KnownBrowser,
     /// A login that went to a provider.
-    Attempt,
+    SsoAttempt,
     /// Why the last such login failed.
-    Refused,
+    SsoError,
 }
 
-impl Kept {
+impl CookieKind {
     /// Its part of the cookie's name, and the purpose that it is signed for.
-    fn word(self) -> &'static str {
+    fn name(self) -> &'static str {
         match self {
-            Self::Known => "known",
-            Self::Attempt => "sign-on",
-            Self::Refused => "refused",
+            Self::KnownBrowser => "known",
+            Self::SsoAttempt => "sign-on",
+            Self::SsoError => "refused",
         }
     }
 
-    fn seconds(self) -> i64 {
+    fn max_age_seconds(self) -> i64 {
         match self {
-            Self::Known => KNOWN_SECONDS,
-            Self::Attempt | Self::Refused => HALFWAY_MILLIS / 1000,
+            Self::KnownBrowser => KNOWN_BROWSER_TTL_SECONDS,
+            Self::SsoAttempt | Self::SsoError => PENDING_LOGIN_TTL_MILLIS / 1000,
         }
     }
 }
@@ -56,8 +56,8 @@ impl Kept {
 pub struct Jar {
     name: Arc<str>,
     https: bool,
-    came: Arc<HeaderMap>,
-    goes: Arc<Mutex<HeaderMap>>,
+    incoming: Arc<HeaderMap>,
+    outgoing: Arc<Mutex<HeaderMap>>,
 }
 
 impl fmt::Debug for Jar {
@@ -67,18 +67,23 @@ impl fmt::Debug for Jar {
 }
 
 impl Jar {
-    fn of(url: &PublicUrl, headers: &HeaderMap) -> Self {
-        let mut came = HeaderMap::new();
+    fn new(url: &PublicUrl, headers: &HeaderMap) -> Self {
+        let mut incoming = HeaderMap::new();
         for cookies in headers.get_all(header::COOKIE) {
-            came.append(header::COOKIE, cookies.clone());
+            incoming.append(header::COOKIE, cookies.clone());
         }
-        Self { name: cookie_name(url).into(), https: url.https(), came: Arc::new(came), goes: Arc::default() }
+        Self {
+            name: cookie_name(url).into(),
+            https: url.is_https(),
+            incoming: Arc::new(incoming),
+            outgoing: Arc::default(),
+        }
     }
 
     /// What the browser sent of it, whoever wrote that.
-    pub(super) fn text(&self, kept: Kept) -> Option<String> {
-        let name = format!("{}-{}", self.name, kept.word());
-        let texts = self.came.get_all(header::COOKIE).iter().filter_map(|cookies| cookies.to_str().ok());
+    pub(super) fn raw_value(&self, kind: CookieKind) -> Option<String> {
+        let name = format!("{}-{}", self.name, kind.name());
+        let texts = self.incoming.get_all(header::COOKIE).iter().filter_map(|cookies| cookies.to_str().ok());
         let mut cookies = texts.flat_map(|text| Cookie::split_parse(text.to_owned())).filter_map(Result::ok);
         cookies.find(|cookie| cookie.name() == name).map(|cookie| cookie.value().to_owned())
     }
@@ -90,10 +95,10 @@ impl Jar {
     pub(super) async fn read<T: DeserializeOwned>(
         &self,
         console: &Console,
-        kept: Kept,
+        kind: CookieKind,
     ) -> Result<Option<T>, CoreError> {
-        match self.text(kept) {
-            Some(text) => console.auth.vouched(kept.word(), &text).await,
+        match self.raw_value(kind) {
+            Some(text) => console.auth.verify_cookie(kind.name(), &text).await,
             None => Ok(None),
         }
     }
@@ -102,29 +107,29 @@ impl Jar {
     ///
     /// # Errors
     /// The storage failed.
-    pub(super) async fn keep(
+    pub(super) async fn store(
         &self,
         console: &Console,
-        kept: Kept,
-        what: &(impl Serialize + Sync),
+        kind: CookieKind,
+        value: &(impl Serialize + Sync),
     ) -> Result<bool, CoreError> {
-        let text = console.auth.vouch(kept.word(), what).await?;
-        let fits = text.len() <= VALUE_MAX;
+        let text = console.auth.sign_cookie(kind.name(), value).await?;
+        let fits = text.len() <= MAX_VALUE_BYTES;
         if fits {
-            self.put(kept, &text);
+            self.set_signed(kind, &text);
         }
         Ok(fits)
     }
 
     /// The same with a text that is signed already.
-    pub(super) fn put(&self, kept: Kept, text: &str) {
-        self.set(&format!("-{}", kept.word()), text, Some(kept.seconds()));
+    pub(super) fn set_signed(&self, kind: CookieKind, text: &str) {
+        self.set(&format!("-{}", kind.name()), text, Some(kind.max_age_seconds()));
     }
 
     /// Takes something back that the browser keeps.
-    pub(super) fn forget(&self, kept: Kept) {
-        if self.text(kept).is_some() {
-            self.set(&format!("-{}", kept.word()), "", Some(0));
+    pub(super) fn remove(&self, kind: CookieKind) {
+        if self.raw_value(kind).is_some() {
+            self.set(&format!("-{}", kind.name()), "", Some(0));
         }
     }
 
@@ -140,32 +145,32 @@ impl Jar {
 
     /// Whatever pages put into the browser's storage goes; which keys somebody looked at is there. Cookies stay: those of other sites
     /// of the domain would go, too. So does the cache, which holds files that are the same for everybody.
-    pub(super) fn clear_site(&self) {
+    pub(super) fn clear_storage(&self) {
         self.add(CLEAR_SITE_DATA, HeaderValue::from_static("\"storage\""));
     }
 
-    fn set(&self, word: &str, value: &str, seconds: Option<i64>) {
+    fn set(&self, suffix: &str, value: &str, seconds: Option<i64>) {
         let age = seconds.map_or_else(String::new, |seconds| format!("; Max-Age={seconds}"));
         let secure = if self.https { "; Secure" } else { "" };
-        let cookie = format!("{}{word}={value}; HttpOnly; SameSite=Lax{secure}; Path=/{age}", self.name);
+        let cookie = format!("{}{suffix}={value}; HttpOnly; SameSite=Lax{secure}; Path=/{age}", self.name);
         if let Ok(cookie) = HeaderValue::from_str(&cookie) {
             self.add(header::SET_COOKIE, cookie);
         }
     }
 
     fn add(&self, name: HeaderName, value: HeaderValue) {
-        self.goes.lock().unwrap_or_else(PoisonError::into_inner).append(name, value);
+        self.outgoing.lock().unwrap_or_else(PoisonError::into_inner).append(name, value);
     }
 }
 
 /// The layer: outside of that of the session, whose cookie stands first.
-pub async fn carry(State(url): State<PublicUrl>, mut request: Request, next: Next) -> Response {
-    let jar = Jar::of(&url, request.headers());
+pub async fn apply_cookies(State(url): State<PublicUrl>, mut request: Request, next: Next) -> Response {
+    let jar = Jar::new(&url, request.headers());
     request.extensions_mut().insert(jar.clone());
     let mut response = next.run(request).await;
     drop_removals(response.headers_mut());
-    let goes = std::mem::take(&mut *jar.goes.lock().unwrap_or_else(PoisonError::into_inner));
-    for (name, value) in &goes {
+    let outgoing = std::mem::take(&mut *jar.outgoing.lock().unwrap_or_else(PoisonError::into_inner));
+    for (name, value) in &outgoing {
         response.headers_mut().append(name, value.clone());
     }
     response
@@ -175,10 +180,10 @@ pub async fn carry(State(url): State<PublicUrl>, mut request: Request, next: Nex
 /// request with the old one may be under way, and its answer may come last: it would take the new id from the browser. A dead id
 /// that stays there opens nothing. Whoever logs out gives it back by [`Jar::end_session`].
 fn drop_removals(headers: &mut HeaderMap) {
-    let removes = |cookie: &HeaderValue| cookie.to_str().is_ok_and(|text| text.contains("; Max-Age=0"));
+    let is_removal = |cookie: &HeaderValue| cookie.to_str().is_ok_and(|text| text.contains("; Max-Age=0"));
     let cookies: Vec<HeaderValue> = headers.get_all(header::SET_COOKIE).iter().cloned().collect();
     headers.remove(header::SET_COOKIE);
-    for cookie in cookies.into_iter().filter(|cookie| !removes(cookie)) {
+    for cookie in cookies.into_iter().filter(|cookie| !is_removal(cookie)) {
         headers.append(header::SET_COOKIE, cookie);
     }
 }

@@ -21,25 +21,25 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::either::Either;
 
 /// How long a client may take to shake hands.
-const SHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many may do so at once; more wait to be accepted.
-const SHAKING: usize = 1024;
+const MAX_HANDSHAKES: usize = 1024;
 /// How many of them may come from one address; more are hung up on.
-const SHAKING_FROM_ONE: usize = SHAKING / 4;
+const MAX_HANDSHAKES_PER_ADDRESS: usize = MAX_HANDSHAKES / 4;
 /// Connections that are through and not taken yet.
-const READY: usize = 64;
+const READY_QUEUE_SIZE: usize = 64;
 
 type Stream = Either<TcpStream, TlsStream<TcpStream>>;
 
 /// A bound listener.
 pub struct Listener {
     address: SocketAddr,
-    by: By,
+    transport: Transport,
 }
 
-enum By {
+enum Transport {
     Plain(TcpListener),
-    Tls { ready: mpsc::Receiver<(TlsStream<TcpStream>, SocketAddr)>, accepting: AbortHandle },
+    Tls { ready: mpsc::Receiver<(TlsStream<TcpStream>, SocketAddr)>, accept_task: AbortHandle },
 }
 
 impl Listener {
@@ -48,7 +48,7 @@ impl Listener {
     /// # Errors
     /// The socket has no address.
     pub fn plain(tcp: TcpListener) -> io::Result<Self> {
-        Ok(Self { address: tcp.local_addr()?, by: By::Plain(tcp) })
+        Ok(Self { address: tcp.local_addr()?, transport: Transport::Plain(tcp) })
     }
 
     /// Through TLS. `url` is told to those who come without.
@@ -57,17 +57,17 @@ impl Listener {
     /// The socket has no address.
     pub fn tls(tcp: TcpListener, config: ServerConfig, url: String) -> io::Result<Self> {
         let address = tcp.local_addr()?;
-        let (through, ready) = mpsc::channel(READY);
+        let (sender, ready) = mpsc::channel(READY_QUEUE_SIZE);
         let acceptor = TlsAcceptor::from(Arc::new(config));
-        let accepting = tokio::spawn(accept_all(tcp, acceptor, through, url.into())).abort_handle();
-        Ok(Self { address, by: By::Tls { ready, accepting } })
+        let accept_task = tokio::spawn(accept_all(tcp, acceptor, sender, url.into())).abort_handle();
+        Ok(Self { address, transport: Transport::Tls { ready, accept_task } })
     }
 }
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        if let By::Tls { accepting, .. } = &self.by {
-            accepting.abort();
+        if let Transport::Tls { accept_task, .. } = &self.transport {
+            accept_task.abort();
         }
     }
 }
@@ -77,12 +77,12 @@ impl axum::serve::Listener for Listener {
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> (Stream, SocketAddr) {
-        match &mut self.by {
-            By::Plain(tcp) => {
+        match &mut self.transport {
+            Transport::Plain(tcp) => {
                 let (stream, peer) = accept(tcp).await;
                 (Either::Left(stream), peer)
             }
-            By::Tls { ready, .. } => match ready.recv().await {
+            Transport::Tls { ready, .. } => match ready.recv().await {
                 Some((stream, peer)) => (Either::Right(stream), peer),
                 // The task ends with this listener only.
                 None => std::future::pending().await,
@@ -116,39 +116,44 @@ async fn accept(tcp: &mut TcpListener) -> (TcpStream, SocketAddr) {
 async fn accept_all(
     mut tcp: TcpListener,
     acceptor: TlsAcceptor,
-    through: mpsc::Sender<(TlsStream<TcpStream>, SocketAddr)>,
+    sender: mpsc::Sender<(TlsStream<TcpStream>, SocketAddr)>,
     url: Arc<str>,
 ) {
-    let mut shaking = JoinSet::new();
+    let mut handshakes = JoinSet::new();
     let mut sources: HashMap<task::Id, IpAddr> = HashMap::new();
     loop {
         tokio::select! {
-            (stream, peer) = accept(&mut tcp), if shaking.len() < SHAKING => {
-                if sources.values().filter(|source| **source == peer.ip()).count() >= SHAKING_FROM_ONE {
+            (stream, peer) = accept(&mut tcp), if handshakes.len() < MAX_HANDSHAKES => {
+                if sources.values().filter(|source| **source == peer.ip()).count() >= MAX_HANDSHAKES_PER_ADDRESS {
                     continue;
                 }
-                let (acceptor, through, url) = (acceptor.clone(), through.clone(), Arc::clone(&url));
-                let task = shaking.spawn(async move {
-                    if let Ok(Some(stream)) = timeout(SHAKE, shake(acceptor, stream, peer, &url)).await {
+                let (acceptor, sender, url) = (acceptor.clone(), sender.clone(), Arc::clone(&url));
+                let task = handshakes.spawn(async move {
+                    if let Ok(Some(stream)) = timeout(HANDSHAKE_TIMEOUT, handshake(acceptor, stream, peer, &url)).await {
                         // Nobody takes it any more when the console stops.
-                        let _ = through.send((stream, peer)).await;
+                        let _ = sender.send((stream, peer)).await;
                     }
                 });
                 sources.insert(task.id(), peer.ip());
             }
-            Some(ended) = shaking.join_next_with_id() => {
-                let id = ended.map_or_else(|error| error.id(), |(id, ())| id);
+            Some(result) = handshakes.join_next_with_id() => {
+                let id = result.map_or_else(|error| error.id(), |(id, ())| id);
                 sources.remove(&id);
             }
         }
     }
 }
 
-async fn shake(acceptor: TlsAcceptor, stream: TcpStream, peer: SocketAddr, url: &str) -> Option<TlsStream<TcpStream>> {
+async fn handshake(
+    acceptor: TlsAcceptor,
+    stream: TcpStream,
+    peer: SocketAddr,
+    url: &str,
+) -> Option<TlsStream<TcpStream>> {
     let mut first = [0];
     if stream.peek(&mut first).await.is_ok() && first[0].is_ascii_uppercase() {
         // A person typed http://, or a probe does not know better: in words instead of a broken connection.
-        say_where(stream, url).await;
+        reject_plain_http(stream, url).await;
         return None;
     }
     match acceptor.accept(stream).await {
@@ -160,14 +165,14 @@ async fn shake(acceptor: TlsAcceptor, stream: TcpStream, peer: SocketAddr, url: 
     }
 }
 
-async fn say_where(mut stream: TcpStream, url: &str) {
+async fn reject_plain_http(mut stream: TcpStream, url: &str) {
     let text = format!("This console requires HTTPS: {url}\n");
-    let answer = format!(
+    let response = format!(
         "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: {}\r\n\
          connection: close\r\n\r\n{text}",
         text.len()
     );
     // Whoever does not listen does not hear it.
-    let _ = stream.write_all(answer.as_bytes()).await;
+    let _ = stream.write_all(response.as_bytes()).await;
     let _ = stream.shutdown().await;
 }

@@ -11,33 +11,33 @@ use std::{net::IpAddr, path::Path, sync::Arc};
 use x509_parser::{extensions::GeneralName, prelude::FromDer, prelude::X509Certificate};
 
 /// A pair that can be served.
-pub(super) struct Pair {
+pub(super) struct CertificatePair {
     pub(super) key: Arc<CertifiedKey>,
-    pub(super) facts: ServedCertificate,
+    pub(super) info: ServedCertificate,
 }
 
 /// Reads a chain of certificates, the console's own first, and the key.
-pub(super) fn read(certificate: &Path, key: &Path) -> Result<Pair, TlsError> {
-    let content = |path: &Path, what: String| TlsError::Content { path: path.to_owned(), what };
+pub(super) fn read(certificate: &Path, key: &Path) -> Result<CertificatePair, TlsError> {
+    let invalid = |path: &Path, problem: String| TlsError::Content { path: path.to_owned(), problem };
     let pem = |path: &Path| std::fs::read(path).map_err(TlsError::file(path));
     let chain: Result<Vec<CertificateDer<'static>>, _> = CertificateDer::pem_slice_iter(&pem(certificate)?).collect();
-    let chain = chain.map_err(|error| content(certificate, format!("is not valid PEM: {error}")))?;
-    let own = chain.first().ok_or_else(|| content(certificate, "contains no certificate (PEM)".into()))?;
-    let facts = facts(own).ok_or_else(|| content(certificate, "contains an invalid certificate".into()))?;
+    let chain = chain.map_err(|error| invalid(certificate, format!("is not valid PEM: {error}")))?;
+    let leaf = chain.first().ok_or_else(|| invalid(certificate, "contains no certificate (PEM)".into()))?;
+    let info = certificate_info(leaf).ok_or_else(|| invalid(certificate, "contains an invalid certificate".into()))?;
     // rustls wipes the key's bytes when they are dropped.
     let secret = zeroize::Zeroizing::new(pem(key)?);
     let secret =
-        PrivateKeyDer::from_pem_slice(&secret).map_err(|_| content(key, "contains no private key (PEM)".into()))?;
+        PrivateKeyDer::from_pem_slice(&secret).map_err(|_| invalid(key, "contains no private key (PEM)".into()))?;
     let pair = CertifiedKey::from_der(chain, secret, &rustls::crypto::ring::default_provider());
-    Ok(Pair { key: Arc::new(pair.map_err(TlsError::Pair)?), facts })
+    Ok(CertificatePair { key: Arc::new(pair.map_err(TlsError::Pair)?), info })
 }
 
-fn facts(own: &CertificateDer<'_>) -> Option<ServedCertificate> {
-    let (_, parsed) = X509Certificate::from_der(own).ok()?;
+fn certificate_info(leaf: &CertificateDer<'_>) -> Option<ServedCertificate> {
+    let (_, parsed) = X509Certificate::from_der(leaf).ok()?;
     let alternative = parsed.subject_alternative_name().ok().flatten();
     let names =
-        alternative.map(|names| names.value.general_names.iter().filter_map(name).collect()).unwrap_or_default();
-    let digest = Sha256::digest(own);
+        alternative.map(|names| names.value.general_names.iter().filter_map(format_name).collect()).unwrap_or_default();
+    let digest = Sha256::digest(leaf);
     let fingerprint: Vec<String> = digest.iter().map(|byte| format!("{byte:02X}")).collect();
     Some(ServedCertificate {
         fingerprint: fingerprint.join(":"),
@@ -48,7 +48,7 @@ fn facts(own: &CertificateDer<'_>) -> Option<ServedCertificate> {
     })
 }
 
-fn name(name: &GeneralName<'_>) -> Option<String> {
+fn format_name(name: &GeneralName<'_>) -> Option<String> {
     match name {
         GeneralName::DNSName(name) => Some((*name).to_owned()),
         GeneralName::IPAddress(bytes) => match *bytes {

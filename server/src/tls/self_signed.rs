@@ -19,55 +19,60 @@ use zeroize::Zeroizing;
 /// Its file in the data directory.
 const FILE: &str = "self-signed.pem";
 /// How long it is good for: the longest that all browsers take.
-const DAYS: i64 = 825;
+const VALIDITY_DAYS: i64 = 825;
 /// So many days before its end it is made anew.
-const RENEWED_DAYS: i64 = 30;
+const RENEW_BEFORE_DAYS: i64 = 30;
 /// How its key begins in the file.
-const KEY: &str = "-----BEGIN PRIVATE KEY-----";
+const KEY_PEM_HEADER: &str = "-----BEGIN PRIVATE KEY-----";
 
 /// The file, with a certificate that can be served at `url` for a while from `now` on.
-pub(super) fn keep(data_dir: &Path, url: &PublicUrl, now: Timestamp) -> Result<PathBuf, TlsError> {
+pub(super) fn ensure(data_dir: &Path, url: &PublicUrl, now: Timestamp) -> Result<PathBuf, TlsError> {
     let path = data_dir.join(FILE);
     let mut key = None;
     if path.exists() {
         // One that cannot be read is the caller's to say.
         let Ok(served) = pair::read(&path, &path) else { return Ok(path) };
-        let Some(why) = is_due(&served.facts, url, now) else { return Ok(path) };
-        tracing::warn!(why, "generating a new self-signed certificate; verify the new fingerprint logged below");
+        let Some(reason) = renewal_reason(&served.info, url, now) else { return Ok(path) };
+        tracing::warn!(
+            why = reason,
+            "generating a new self-signed certificate; verify the new fingerprint logged below"
+        );
         let text = Zeroizing::new(fs::read_to_string(&path).map_err(TlsError::file(&path))?);
-        key = text.find(KEY).and_then(|at| KeyPair::from_pem(&text[at..]).ok());
+        key = text.find(KEY_PEM_HEADER).and_then(|at| KeyPair::from_pem(&text[at..]).ok());
     }
-    let text = make(url, key, now);
-    let text = text
-        .map_err(|error| TlsError::Content { path: path.clone(), what: format!("could not be generated: {error}") })?;
-    let draft = path.with_extension("part");
+    let text = generate(url, key, now);
+    let text = text.map_err(|error| TlsError::Content {
+        path: path.clone(),
+        problem: format!("could not be generated: {error}"),
+    })?;
+    let temp_path = path.with_extension("part");
     let write = || {
-        let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
+        let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temp_path)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
-        fs::rename(&draft, &path)
+        fs::rename(&temp_path, &path)
     };
     write().map_err(TlsError::file(&path))?;
     Ok(path)
 }
 
 /// Why a certificate that the console made has to be another one; none while it is fine.
-pub(super) fn is_due(served: &ServedCertificate, url: &PublicUrl, now: Timestamp) -> Option<&'static str> {
-    if served.not_after <= now.plus_millis(RENEWED_DAYS * 86_400_000) {
+pub(super) fn renewal_reason(served: &ServedCertificate, url: &PublicUrl, now: Timestamp) -> Option<&'static str> {
+    if served.not_after <= now.plus_millis(RENEW_BEFORE_DAYS * 86_400_000) {
         return Some("the previous certificate has expired or expires soon");
     }
-    (!served.names.contains(&name(url))).then_some("the previous certificate does not match the public URL")
+    (!served.names.contains(&subject_name(url))).then_some("the previous certificate does not match the public URL")
 }
 
 /// The name that people type, as a certificate writes it.
-fn name(url: &PublicUrl) -> String {
+fn subject_name(url: &PublicUrl) -> String {
     let host = url.host();
     host.parse::<IpAddr>().map_or(host, |address| address.to_string())
 }
 
 /// Certificate and key, both in PEM; the key is the one before, if there is one.
-fn make(url: &PublicUrl, key: Option<KeyPair>, now: Timestamp) -> Result<Zeroizing<String>, rcgen::Error> {
-    let host = name(url);
+fn generate(url: &PublicUrl, key: Option<KeyPair>, now: Timestamp) -> Result<Zeroizing<String>, rcgen::Error> {
+    let host = subject_name(url);
     let mut names: Vec<String> = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into();
     if !names.contains(&host) {
         names.insert(0, host.clone());
@@ -78,7 +83,7 @@ fn make(url: &PublicUrl, key: Option<KeyPair>, now: Timestamp) -> Result<Zeroizi
     let now = OffsetDateTime::from_unix_timestamp(now.0 / 1000).map_err(|_| rcgen::Error::Time)?;
     // Somebody's clock is a little behind.
     params.not_before = now - Duration::hours(1);
-    params.not_after = now + Duration::days(DAYS);
+    params.not_after = now + Duration::days(VALIDITY_DAYS);
     let key = key.map_or_else(KeyPair::generate, Ok)?;
     let certificate = params.self_signed(&key)?;
     Ok(Zeroizing::new(format!("{}{}", certificate.pem(), key.serialize_pem())))

@@ -32,11 +32,11 @@ pub async fn export(
     Params(filter): Params<AuditFilter>,
     Params(query): Params<AuditFileQuery>,
 ) -> Result<Response, ApiProblem> {
-    exported(&state, &actor.known()?, &filter, &query).await
+    export_response(&state, &actor.require()?, &filter, &query).await
 }
 
 /// A file on its way to whoever may see the trail.
-pub async fn exported(
+pub async fn export_response(
     state: &AppState,
     actor: &Actor,
     filter: &AuditFilter,
@@ -44,11 +44,11 @@ pub async fn exported(
 ) -> Result<Response, ApiProblem> {
     let permit = state.console.auth.permit::<act::ViewAudit>(actor, Scope::Global).await?;
     let format = query.format.as_deref().unwrap_or("ndjson").parse::<AuditFormat>();
-    let format = format.map_err(|why| Problem::field("format", why))?;
-    let parts = state.console.audit.export_audit(&permit, filter, format).await?;
+    let format = format.map_err(|message| Problem::field("format", message))?;
+    let chunks = state.console.audit.export_audit(&permit, filter, format).await?;
     let headers = [
         (header::CONTENT_TYPE, format.content_type().to_owned()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"audit.{}\"", format.extension())),
     ];
-    Ok((headers, Body::from_stream(parts)).into_response())
+    Ok((headers, Body::from_stream(chunks)).into_response())
 }

@@ -4,7 +4,7 @@
 use crate::{
     api::{
         caller::{Id, Ids, Params},
-        keys::files::ExportedQuery,
+        keys::files::ExportParams,
         problem::ApiProblem,
     },
     session::SessionActor,
@@ -31,11 +31,11 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 /// The revision that a file shows.
-const REVISION: HeaderName = HeaderName::from_static("quorate-revision");
+const REVISION_HEADER: HeaderName = HeaderName::from_static("quorate-revision");
 /// How many keys are in it.
-const KEYS: HeaderName = HeaderName::from_static("quorate-keys");
+const KEYS_HEADER: HeaderName = HeaderName::from_static("quorate-keys");
 /// How many are not, because their values are masked.
-const LEFT_OUT: HeaderName = HeaderName::from_static("quorate-left-out");
+const OMITTED_HEADER: HeaderName = HeaderName::from_static("quorate-left-out");
 
 /// What a file that comes in is called, and how it is written.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -58,25 +58,25 @@ pub struct UploadQuery {
 impl UploadQuery {
     fn options(&self) -> Result<ImportOptions, Problem> {
         Ok(ImportOptions {
-            format: choice("format", self.format.as_deref(), &ImportFormat::ALL, ImportFormat::as_str)?,
-            decode: choice("decode", self.decode.as_deref(), &ImportDecoding::ALL, ImportDecoding::as_str)?,
+            format: parse_choice("format", self.format.as_deref(), &ImportFormat::ALL, ImportFormat::as_str)?,
+            decode: parse_choice("decode", self.decode.as_deref(), &ImportDecoding::ALL, ImportDecoding::as_str)?,
             literal_backslashes: self.literal_backslashes,
         })
     }
 }
 
 /// Looks up an optional query parameter among its allowed values.
-fn choice<T: Copy>(
+fn parse_choice<T: Copy>(
     field: &str,
-    given: Option<&str>,
-    all: &[T],
+    input: Option<&str>,
+    allowed: &[T],
     name: fn(T) -> &'static str,
 ) -> Result<Option<T>, Problem> {
     let unknown = || {
-        let names: Vec<&str> = all.iter().copied().map(name).collect();
+        let names: Vec<&str> = allowed.iter().copied().map(name).collect();
         Problem::field(field, format!("Unknown value for {field}. Use one of: {}", names.join(", ")))
     };
-    given.map(|given| all.iter().copied().find(|value| name(*value) == given).ok_or_else(unknown)).transpose()
+    input.map(|input| allowed.iter().copied().find(|value| name(*value) == input).ok_or_else(unknown)).transpose()
 }
 
 /// Whether a kept file goes out with what is masked.
@@ -89,9 +89,9 @@ pub struct DownloadQuery {
 }
 
 /// Whether a request brings a file of keys; such a one may be large and take its time.
-pub fn brings_a_file(path: &str) -> bool {
-    let inside = path.strip_prefix("/api/v1/clusters/").or_else(|| path.strip_prefix("/transfers/clusters/"));
-    inside.and_then(|rest| rest.split_once('/')).is_some_and(|(_, rest)| rest == "keys/files")
+pub fn is_key_file_upload(path: &str) -> bool {
+    let cluster_path = path.strip_prefix("/api/v1/clusters/").or_else(|| path.strip_prefix("/transfers/clusters/"));
+    cluster_path.and_then(|rest| rest.split_once('/')).is_some_and(|(_, rest)| rest == "keys/files")
 }
 
 /// Keeps a file of keys.
@@ -102,11 +102,11 @@ pub async fn upload(
     Params(query): Params<UploadQuery>,
     body: Body,
 ) -> Result<(StatusCode, Json<KeyFile>), ApiProblem> {
-    Ok((StatusCode::CREATED, Json(kept(&state, &actor.known()?, id, &query, body).await?)))
+    Ok((StatusCode::CREATED, Json(store_upload(&state, &actor.require()?, id, &query, body).await?)))
 }
 
 /// A file that comes in from whoever may write keys.
-pub async fn kept(
+pub async fn store_upload(
     state: &AppState,
     actor: &Actor,
     cluster: ClusterId,
@@ -114,7 +114,7 @@ pub async fn kept(
     body: Body,
 ) -> Result<KeyFile, ApiProblem> {
     let permit = state.console.auth.permit::<act::WriteKeys>(actor, Scope::Cluster(cluster)).await?;
-    Ok(state.console.keys.keep_key_file(&permit, &query.name, query.options()?, body.into_data_stream()).await?)
+    Ok(state.console.keys.store_key_file(&permit, &query.name, query.options()?, body.into_data_stream()).await?)
 }
 
 /// Keys and values below a prefix, to be saved.
@@ -122,13 +122,13 @@ pub async fn export(
     State(state): State<AppState>,
     Extension(actor): Extension<SessionActor>,
     Id(id): Id<ClusterId>,
-    Params(query): Params<ExportedQuery>,
+    Params(query): Params<ExportParams>,
 ) -> Result<Response, ApiProblem> {
-    exported(&state, &actor.known()?, id, &query.read()?).await
+    export_response(&state, &actor.require()?, id, &query.into_export_query()?).await
 }
 
 /// An export on its way to whoever may have it.
-pub async fn exported(
+pub async fn export_response(
     state: &AppState,
     actor: &Actor,
     cluster: ClusterId,
@@ -140,9 +140,9 @@ pub async fn exported(
     let headers = [
         (header::CONTENT_TYPE, query.format.content_type().to_owned()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"keys.{}\"", query.format.extension())),
-        (REVISION, export.revision.to_string()),
-        (KEYS, export.keys.to_string()),
-        (LEFT_OUT, export.left_out.to_string()),
+        (REVISION_HEADER, export.revision.to_string()),
+        (KEYS_HEADER, export.keys.to_string()),
+        (OMITTED_HEADER, export.omitted.to_string()),
     ];
     Ok((headers, Body::from_stream(export.parts)).into_response())
 }
@@ -154,11 +154,11 @@ pub async fn download(
     Ids(id, file): Ids<ClusterId, KeyFileId>,
     Params(query): Params<DownloadQuery>,
 ) -> Result<Response, ApiProblem> {
-    downloaded(&state, &actor.known()?, id, &file, &query).await
+    download_response(&state, &actor.require()?, id, &file, &query).await
 }
 
 /// A kept file on its way to whoever may read values.
-pub async fn downloaded(
+pub async fn download_response(
     state: &AppState,
     actor: &Actor,
     cluster: ClusterId,
@@ -170,15 +170,15 @@ pub async fn downloaded(
     let format = FileFormat::Ndjson;
     let headers = [
         (header::CONTENT_TYPE, format.content_type().to_owned()),
-        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{}\"", kept_name(&download.file.name))),
-        (KEYS, download.keys.to_string()),
-        (LEFT_OUT, download.left_out.to_string()),
+        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{}\"", download_name(&download.file.name))),
+        (KEYS_HEADER, download.keys.to_string()),
+        (OMITTED_HEADER, download.omitted.to_string()),
     ];
     Ok((headers, Body::from_stream(download.parts)).into_response())
 }
 
 /// The name of a kept file, whatever it was written in when it was brought: `back.json` is `back.ndjson` now.
-fn kept_name(name: &str) -> String {
+fn download_name(name: &str) -> String {
     let name = file_name(&Key::raw(name));
     let stem = name.rsplit_once('.').map_or(name.as_str(), |(stem, _)| stem);
     format!("{}.{}", if stem.is_empty() { "keys" } else { stem }, FileFormat::Ndjson.extension())
@@ -189,19 +189,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_kept_file_has_a_plain_name_that_says_how_it_is_written() {
-        assert_eq!(kept_name("back.json"), "back.ndjson");
-        assert_eq!(kept_name("keys"), "keys.ndjson");
-        assert_eq!(kept_name("..\\..\"\r\n/x.y.yaml"), "x.y.ndjson");
+    fn download_name_is_sanitized_and_ends_in_ndjson() {
+        assert_eq!(download_name("back.json"), "back.ndjson");
+        assert_eq!(download_name("keys"), "keys.ndjson");
+        assert_eq!(download_name("..\\..\"\r\n/x.y.yaml"), "x.y.ndjson");
     }
 
     #[test]
-    fn only_an_upload_may_be_as_large_as_a_file() {
-        assert!(brings_a_file("/api/v1/clusters/c-aaaa/keys/files"));
-        assert!(brings_a_file("/transfers/clusters/c-aaaa/keys/files"));
+    fn recognizes_only_key_file_upload_paths() {
+        assert!(is_key_file_upload("/api/v1/clusters/c-aaaa/keys/files"));
+        assert!(is_key_file_upload("/transfers/clusters/c-aaaa/keys/files"));
         for other in ["/api/v1/clusters/c-a/keys/files/kf-a/preview", "/api/v1/clusters/keys/files", "/rpc/keys/files"]
         {
-            assert!(!brings_a_file(other), "{other}");
+            assert!(!is_key_file_upload(other), "{other}");
         }
     }
 }

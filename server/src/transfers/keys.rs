@@ -18,13 +18,13 @@ use http::header;
 use quorate_core::permit::act;
 use quorate_domain::{
     ClusterId, Scope,
+    json_u64::JsonU64,
     keys::{Key, ValueQuery},
-    wide::Wide,
 };
 use serde::Deserialize;
 
 /// The longest name of a file.
-const NAME_MAX: usize = 80;
+const MAX_NAME_LENGTH: usize = 80;
 
 /// Which value.
 #[derive(Debug, Deserialize)]
@@ -32,7 +32,7 @@ pub struct FileQuery {
     /// The key.
     key: Key,
     /// As it was at this revision; now, if none.
-    revision: Option<Wide>,
+    revision: Option<JsonU64>,
     /// Although it is masked; leaves an audit row.
     #[serde(default)]
     reveal: bool,
@@ -47,7 +47,7 @@ pub async fn value(
 ) -> Result<Response, ApiProblem> {
     let query = ValueQuery { key, revision, form: None, all: true, reveal };
     let scope = Scope::Keys(id, query.key.0.clone());
-    let permit = state.console.auth.permit::<act::ReadValues>(&actor.known()?, scope).await?;
+    let permit = state.console.auth.permit::<act::ReadValues>(&actor.require()?, scope).await?;
     let bytes = state.console.keys.value_bytes(&permit, &query).await?;
     Ok(attachment(&query.key, bytes))
 }
@@ -63,18 +63,18 @@ pub fn attachment(key: &Key, bytes: Vec<u8>) -> Response {
 }
 
 /// A strong tag of a value.
-pub fn tag(mod_revision: Wide) -> String {
+pub fn value_etag(mod_revision: JsonU64) -> String {
     format!("\"{mod_revision}\"")
 }
 
 /// The last name in a key, with nothing in it that a shell, a header or a file system would act on.
 pub(super) fn file_name(key: &Key) -> String {
     let last = key.as_bytes().rsplit(|byte| *byte == b'/').find(|name| !name.is_empty()).unwrap_or_default();
-    let plain = |byte: &u8| {
-        let kept = byte.is_ascii_alphanumeric() || b"._-".contains(byte);
-        if kept { char::from(*byte) } else { '_' }
+    let sanitize = |byte: &u8| {
+        let is_safe = byte.is_ascii_alphanumeric() || b"._-".contains(byte);
+        if is_safe { char::from(*byte) } else { '_' }
     };
-    let name: String = last.iter().take(NAME_MAX).map(plain).collect();
+    let name: String = last.iter().take(MAX_NAME_LENGTH).map(sanitize).collect();
     match name.trim_start_matches(['.', '-']) {
         "" => "value".to_owned(),
         name => name.to_owned(),
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_called_as_its_key_without_what_anybody_would_act_on() {
+    fn file_name_is_the_sanitized_last_key_segment() {
         let name = |key: &[u8]| file_name(&Key(key.to_vec()));
         assert_eq!(name(b"/service/pg-main/config.json"), "config.json");
         assert_eq!(name(b"/service//"), "service");
@@ -95,11 +95,11 @@ mod tests {
         assert_eq!(name(b"-rf"), "rf");
         assert_eq!(name("/".as_bytes()), "value");
         assert_eq!(name("/🔑".as_bytes()), "____");
-        assert_eq!(name(&[b'x'; 4096]).len(), NAME_MAX);
+        assert_eq!(name(&[b'x'; 4096]).len(), MAX_NAME_LENGTH);
     }
 
     #[test]
-    fn bytes_are_saved_and_not_shown() {
+    fn value_is_sent_as_an_attachment() {
         let response = attachment(&Key::raw("/a/page.html"), b"<script>".to_vec());
         let header = |name| response.headers()[name].to_str().expect("text");
         assert_eq!(header(header::CONTENT_TYPE), "application/octet-stream");

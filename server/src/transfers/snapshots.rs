@@ -19,7 +19,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use http_range_header::parse_range_header;
 use quorate_core::{
     actor::Actor,
-    backups::snapshots::{NewUpload, Wanted},
+    backups::snapshots::{DownloadRange, NewUpload},
     permit::act,
 };
 use quorate_domain::{ClusterId, Scope, SnapshotId, VaultId, snapshots::Snapshot};
@@ -42,7 +42,7 @@ pub struct SnapshotUpload {
 }
 
 /// Whether a request brings a snapshot; such a one may be as large as a disk and take its time.
-pub fn brings_a_snapshot(path: &str) -> bool {
+pub fn is_snapshot_upload(path: &str) -> bool {
     matches!(path, "/api/v1/snapshots" | "/transfers/snapshots")
 }
 
@@ -54,7 +54,7 @@ pub async fn download(
     method: Method,
     headers: HeaderMap,
 ) -> Result<Response, ApiProblem> {
-    downloaded(&state, &actor.known()?, &id, &method, &headers).await
+    download_response(&state, &actor.require()?, &id, &method, &headers).await
 }
 
 /// Takes a snapshot in.
@@ -65,11 +65,11 @@ pub async fn upload(
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<Snapshot>), ApiProblem> {
-    Ok((StatusCode::CREATED, Json(uploaded(&state, &actor.known()?, query, &headers, body).await?)))
+    Ok((StatusCode::CREATED, Json(store_upload(&state, &actor.require()?, query, &headers, body).await?)))
 }
 
 /// A snapshot that comes in from whoever may bring one.
-pub async fn uploaded(
+pub async fn store_upload(
     state: &AppState,
     actor: &Actor,
     query: SnapshotUpload,
@@ -80,12 +80,12 @@ pub async fn uploaded(
     let permit = state.console.auth.permit::<act::ManageSnapshots>(actor, scope).await?;
     let length = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     let SnapshotUpload { cluster, vault, name } = query;
-    let new = NewUpload { cluster, vault, name, bytes: length };
-    Ok(state.console.backups.upload_snapshot(&permit, new, body.into_data_stream()).await?)
+    let upload = NewUpload { cluster, vault, name, bytes: length };
+    Ok(state.console.backups.upload_snapshot(&permit, upload, body.into_data_stream()).await?)
 }
 
 /// A snapshot on its way to whoever may have it.
-pub async fn downloaded(
+pub async fn download_response(
     state: &AppState,
     actor: &Actor,
     id: &SnapshotId,
@@ -94,109 +94,111 @@ pub async fn downloaded(
 ) -> Result<Response, ApiProblem> {
     let permit = state.console.auth.permit_snapshot::<act::ReadSnapshots>(actor, id).await?;
     let download = state.console.backups.download_snapshot(&permit, id).await?;
-    let (tag, bytes) = (download.tag(), download.bytes());
-    let mut answer = HeaderMap::new();
+    let (tag, bytes) = (download.etag(), download.bytes());
+    let mut response_headers = HeaderMap::new();
     let mut set = |name, value: &str| {
         if let Ok(value) = HeaderValue::from_str(value) {
-            answer.insert(name, value);
+            response_headers.insert(name, value);
         }
     };
     set(header::CONTENT_TYPE, "application/octet-stream");
     set(header::CONTENT_DISPOSITION, &format!("attachment; filename=\"{}\"", download.name()));
     set(header::ACCEPT_RANGES, "bytes");
     set(header::ETAG, &tag);
-    if names(headers, header::IF_NONE_MATCH, &tag) {
-        return Ok((StatusCode::NOT_MODIFIED, answer).into_response());
+    if has_etag(headers, header::IF_NONE_MATCH, &tag) {
+        return Ok((StatusCode::NOT_MODIFIED, response_headers).into_response());
     }
-    let part = if *method == Method::HEAD { Part::Whole } else { part(headers, &tag, bytes) };
-    let (status, wanted) = match part {
-        Part::None => {
+    let requested = if *method == Method::HEAD { RangeRequest::Full } else { requested_range(headers, &tag, bytes) };
+    let (status, read_range) = match requested {
+        RangeRequest::Unsatisfiable => {
             set(header::CONTENT_RANGE, &format!("bytes */{bytes}"));
-            return Ok((StatusCode::RANGE_NOT_SATISFIABLE, answer).into_response());
+            return Ok((StatusCode::RANGE_NOT_SATISFIABLE, response_headers).into_response());
         }
-        Part::Whole => {
+        RangeRequest::Full => {
             set(header::CONTENT_LENGTH, &bytes.to_string());
-            (StatusCode::OK, Wanted::All)
+            (StatusCode::OK, DownloadRange::All)
         }
-        Part::Of(range) => {
+        RangeRequest::Partial(range) => {
             set(header::CONTENT_LENGTH, &(range.end - range.start).to_string());
             set(header::CONTENT_RANGE, &format!("bytes {}-{}/{bytes}", range.start, range.end - 1));
-            (StatusCode::PARTIAL_CONTENT, Wanted::Part(range))
+            (StatusCode::PARTIAL_CONTENT, DownloadRange::Part(range))
         }
     };
     if *method == Method::HEAD {
-        return Ok((status, answer).into_response());
+        return Ok((status, response_headers).into_response());
     }
-    Ok((status, answer, Body::from_stream(download.read(wanted).await?)).into_response())
+    Ok((status, response_headers, Body::from_stream(download.read(read_range).await?)).into_response())
 }
 
 /// What of a file a request is about.
 #[derive(Debug, PartialEq, Eq)]
-enum Part {
-    Whole,
-    Of(Range<u64>),
+enum RangeRequest {
+    Full,
+    Partial(Range<u64>),
     /// What is asked for is not in the file.
-    None,
+    Unsatisfiable,
 }
 
 /// One range is answered; several, and one of a file that is another by now, are answered with the whole.
-fn part(headers: &HeaderMap, tag: &str, bytes: u64) -> Part {
-    let Some(range) = headers.get(header::RANGE).and_then(|range| range.to_str().ok()) else { return Part::Whole };
-    if headers.contains_key(header::IF_RANGE) && !names(headers, header::IF_RANGE, tag) {
-        return Part::Whole;
+fn requested_range(headers: &HeaderMap, tag: &str, bytes: u64) -> RangeRequest {
+    let Some(range) = headers.get(header::RANGE).and_then(|range| range.to_str().ok()) else {
+        return RangeRequest::Full;
+    };
+    if headers.contains_key(header::IF_RANGE) && !has_etag(headers, header::IF_RANGE, tag) {
+        return RangeRequest::Full;
     }
-    let Ok(parsed) = parse_range_header(range) else { return Part::Whole };
+    let Ok(parsed) = parse_range_header(range) else { return RangeRequest::Full };
     match parsed.validate(bytes) {
-        Err(_) => Part::None,
+        Err(_) => RangeRequest::Unsatisfiable,
         Ok(ranges) => match ranges.as_slice() {
-            [one] => Part::Of(*one.start()..one.end() + 1),
-            _ => Part::Whole,
+            [single] => RangeRequest::Partial(*single.start()..single.end() + 1),
+            _ => RangeRequest::Full,
         },
     }
 }
 
-fn names(headers: &HeaderMap, name: header::HeaderName, tag: &str) -> bool {
+fn has_etag(headers: &HeaderMap, name: header::HeaderName, tag: &str) -> bool {
     let value = headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    value.split(',').any(|one| one.trim() == tag)
+    value.split(',').any(|candidate| candidate.trim() == tag)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn asked(range: &str, if_range: Option<&str>) -> Part {
+    fn evaluate(range: &str, if_range: Option<&str>) -> RangeRequest {
         let mut headers = HeaderMap::new();
         headers.insert(header::RANGE, range.parse().expect("a header"));
         if let Some(tag) = if_range {
             headers.insert(header::IF_RANGE, tag.parse().expect("a header"));
         }
-        part(&headers, "\"abc\"", 100)
+        requested_range(&headers, "\"abc\"", 100)
     }
 
     #[test]
-    fn one_range_of_the_same_file_is_a_part_of_it() {
-        assert_eq!(asked("bytes=0-9", None), Part::Of(0..10));
-        assert_eq!(asked("bytes=40-", Some("\"abc\"")), Part::Of(40..100));
-        assert_eq!(asked("bytes=-32", None), Part::Of(68..100));
-        assert_eq!(asked("bytes=90-1000", None), Part::Of(90..100));
+    fn serves_a_single_range_of_an_unchanged_file() {
+        assert_eq!(evaluate("bytes=0-9", None), RangeRequest::Partial(0..10));
+        assert_eq!(evaluate("bytes=40-", Some("\"abc\"")), RangeRequest::Partial(40..100));
+        assert_eq!(evaluate("bytes=-32", None), RangeRequest::Partial(68..100));
+        assert_eq!(evaluate("bytes=90-1000", None), RangeRequest::Partial(90..100));
     }
 
     #[test]
-    fn another_file_several_ranges_and_nonsense_are_answered_with_the_whole() {
-        assert_eq!(asked("bytes=40-", Some("\"other\"")), Part::Whole);
-        assert_eq!(asked("bytes=0-1,5-6", None), Part::Whole);
-        assert_eq!(asked("lines=1-2", None), Part::Whole);
-        assert_eq!(part(&HeaderMap::new(), "\"abc\"", 100), Part::Whole);
+    fn serves_the_full_file_for_stale_multiple_or_invalid_ranges() {
+        assert_eq!(evaluate("bytes=40-", Some("\"other\"")), RangeRequest::Full);
+        assert_eq!(evaluate("bytes=0-1,5-6", None), RangeRequest::Full);
+        assert_eq!(evaluate("lines=1-2", None), RangeRequest::Full);
+        assert_eq!(requested_range(&HeaderMap::new(), "\"abc\"", 100), RangeRequest::Full);
     }
 
     #[test]
-    fn what_is_behind_the_end_is_refused() {
-        assert_eq!(asked("bytes=100-", None), Part::None);
+    fn rejects_a_range_beyond_the_end() {
+        assert_eq!(evaluate("bytes=100-", None), RangeRequest::Unsatisfiable);
     }
 
     #[test]
-    fn only_an_upload_may_be_as_large_as_a_snapshot() {
-        assert!(brings_a_snapshot("/api/v1/snapshots") && brings_a_snapshot("/transfers/snapshots"));
-        assert!(!brings_a_snapshot("/api/v1/snapshots/sn-a") && !brings_a_snapshot("/api/v1/clusters/c-a/snapshots"));
+    fn recognizes_only_snapshot_upload_paths() {
+        assert!(is_snapshot_upload("/api/v1/snapshots") && is_snapshot_upload("/transfers/snapshots"));
+        assert!(!is_snapshot_upload("/api/v1/snapshots/sn-a") && !is_snapshot_upload("/api/v1/clusters/c-a/snapshots"));
     }
 }

@@ -2,27 +2,27 @@
 //! OpenAPI document, another asks the running console each question.
 
 use crate::support::App;
-use quorate_domain::{ClusterId, ClusterRole, Role, RoleIn, tokens::CreateToken};
+use quorate_domain::{ClusterId, ClusterRole, Role, RoleAssignment, tokens::CreateToken};
 use reqwest::{Client, Method, StatusCode};
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-struct Row {
+struct AccessRule {
     id: &'static str,
     method: Method,
     path: &'static str,
     /// The weakest role that may.
-    least: Role,
+    min_role: Role,
     body: Option<Value>,
 }
 
-fn row(id: &'static str, method: Method, path: &'static str, least: Role, body: Option<Value>) -> Row {
-    Row { id, method, path, least, body }
+fn row(id: &'static str, method: Method, path: &'static str, min_role: Role, body: Option<Value>) -> AccessRule {
+    AccessRule { id, method, path, min_role, body }
 }
 
 /// The table. Ids in paths are well-formed and belong to nothing: who may gets 404 at worst.
-fn table() -> Vec<Row> {
+fn access_table() -> Vec<AccessRule> {
     use {Method as M, Role as R};
     let install = json!({"kind": "install_cluster", "params": {"name": "x", "members": []}});
     let mut start = install.clone();
@@ -31,7 +31,8 @@ fn table() -> Vec<Row> {
     let vault = json!({"name": "", "place": {"kind": "local", "directory": "nowhere"}});
     let schedule =
         json!({"vault": "v-none", "cron": "0 0 * * *", "time_zone": "UTC", "retention": {}, "enabled": true});
-    let copies = json!({"vault": "v-none", "cron": "0 3 * * *", "time_zone": "UTC", "keep": 7, "enabled": true});
+    let backup_schedule =
+        json!({"vault": "v-none", "cron": "0 3 * * *", "time_zone": "UTC", "keep": 7, "enabled": true});
     let channel = json!({"name": "", "kind": "webhook"});
     let sign_on = json!({"settings": {
         "enabled": true, "issuer": "", "client_id": "", "scopes": [], "groups_claim": "groups", "name_claim": "name",
@@ -141,7 +142,7 @@ fn table() -> Vec<Row> {
         row("delete_schedule", M::DELETE, "/clusters/c-none/schedules/sc-none", R::Admin, None),
         row("get_console_backups", M::GET, "/console/backups", R::Viewer, None),
         row("back_up_console", M::POST, "/console/backups", R::Admin, Some(json!({"vault": "v-none"}))),
-        row("set_console_schedule", M::PUT, "/console/backups/schedule", R::Admin, Some(copies)),
+        row("set_console_schedule", M::PUT, "/console/backups/schedule", R::Admin, Some(backup_schedule)),
         row("list_vaults", M::GET, "/vaults", R::Viewer, None),
         row("create_vault", M::POST, "/vaults", R::Admin, Some(vault.clone())),
         row("get_vault", M::GET, "/vaults/v-none", R::Viewer, None),
@@ -319,7 +320,7 @@ fn table() -> Vec<Row> {
 }
 
 #[test]
-fn the_table_is_complete() {
+fn access_table_covers_every_api_operation() {
     let document = serde_json::to_value(quorate_server::api::document()).expect("json");
     let mut documented = BTreeSet::new();
     for (path, item) in document["paths"].as_object().expect("paths") {
@@ -328,7 +329,7 @@ fn the_table_is_complete() {
             documented.insert(format!("{id} {} {path}", method.to_uppercase()));
         }
     }
-    let generic = |path: &'static str| {
+    let path_template = |path: &'static str| {
         let part = |part: &'static str| match part {
             "ht-none" => "{task}",
             "ku-none" => "{undo}",
@@ -343,19 +344,22 @@ fn the_table_is_complete() {
         };
         path.split('?').next().unwrap_or(path).split('/').map(part).collect::<Vec<_>>().join("/")
     };
-    let listed = table().iter().map(|row| format!("{} {} /api/v1{}", row.id, row.method, generic(row.path))).collect();
+    let listed = access_table()
+        .iter()
+        .map(|row| format!("{} {} /api/v1{}", row.id, row.method, path_template(row.path)))
+        .collect();
     assert_eq!(documented, listed);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everybody_may_what_the_table_says() {
+async fn api_enforces_the_access_table_for_every_role() {
     let app = App::with_users().await;
     let mut callers = vec![(None, None)];
     for role in Role::ALL {
         callers.push((Some(role), Some(app.token(role, true).await)));
     }
     let client = Client::new();
-    for row in table() {
+    for row in access_table() {
         for (role, token) in &callers {
             let mut request = client.request(row.method.clone(), app.url(&format!("/api/v1{}", row.path)));
             if let Some(token) = token {
@@ -365,63 +369,70 @@ async fn everybody_may_what_the_table_says() {
                 request = request.json(body);
             }
             let status = request.send().await.expect(row.id).status();
-            let who = role.map_or("nobody", Role::as_str);
+            let caller = role.map_or("nobody", Role::as_str);
             match role {
-                None => assert_eq!(status, StatusCode::UNAUTHORIZED, "{} as {who}", row.id),
-                Some(role) if *role < row.least => assert_eq!(status, StatusCode::FORBIDDEN, "{} as {who}", row.id),
+                None => assert_eq!(status, StatusCode::UNAUTHORIZED, "{} as {caller}", row.id),
+                Some(role) if *role < row.min_role => {
+                    assert_eq!(status, StatusCode::FORBIDDEN, "{} as {caller}", row.id)
+                }
                 Some(_) => {
-                    let let_in = status != StatusCode::UNAUTHORIZED && status != StatusCode::FORBIDDEN;
-                    assert!(let_in && !status.is_server_error(), "{} as {who}: {status}", row.id);
+                    let allowed = status != StatusCode::UNAUTHORIZED && status != StatusCode::FORBIDDEN;
+                    assert!(allowed && !status.is_server_error(), "{} as {caller}: {status}", row.id);
                 }
             }
         }
     }
-    let denied = app.audit().await.into_iter().filter(|row| row.contains("|denied|")).count();
-    let expected: usize = table().iter().map(|row| Role::ALL.iter().filter(|role| **role < row.least).count()).sum();
+    let denied = app.audit_log().await.into_iter().filter(|row| row.contains("|denied|")).count();
+    let expected: usize =
+        access_table().iter().map(|row| Role::ALL.iter().filter(|role| **role < row.min_role).count()).sum();
     assert_eq!(denied, expected, "each denial is an audit row");
 }
 
 /// What a role in the cluster of the paths makes of the table, with every role in the console beside it.
 #[tokio::test(flavor = "multi_thread")]
-async fn in_a_cluster_with_a_role_of_its_own_that_one_counts_and_everywhere_else_the_consoles() {
+async fn cluster_role_applies_to_its_cluster_and_console_role_elsewhere() {
     let app = App::with_users().await;
     app.add_user("second", Role::Admin).await;
-    let store = app.beside().await;
+    let store = app.open_store().await;
     let client = Client::new();
     let cluster: ClusterId = "c-none".parse().expect("an id");
-    for (role, there) in Role::ALL.into_iter().flat_map(|role| ClusterRole::ALL.map(|there| (role, there))) {
+    for (role, cluster_role) in
+        Role::ALL.into_iter().flat_map(|role| ClusterRole::ALL.map(|cluster_role| (role, cluster_role)))
+    {
         let user = app.user_id(role.as_str()).await;
         let mut tx = store.begin().await.expect("begins");
-        tx.set_cluster_roles(&user, &[RoleIn { cluster: cluster.clone(), role: there }]).await.expect("set");
+        tx.set_cluster_roles(&user, &[RoleAssignment { cluster: cluster.clone(), role: cluster_role }])
+            .await
+            .expect("set");
         tx.commit().await.expect("commits");
-        let strongest = there.role().map_or(role, |there| there.max(role));
-        let name = format!("{role}-{there}");
-        let wanted = CreateToken { destructive: true, ..CreateToken::new(name, strongest) };
-        let made = app.console.auth.create_token_for(Some(role.as_str()), wanted).await;
-        let token = made.expect("a token").1;
+        let strongest = cluster_role.role().map_or(role, |cluster_role| cluster_role.max(role));
+        let name = format!("{role}-{cluster_role}");
+        let new_token = CreateToken { destructive: true, ..CreateToken::new(name, strongest) };
+        let created = app.console.auth.create_token_for(Some(role.as_str()), new_token).await;
+        let token = created.expect("a token").1;
         // About an opened snapshot and a cluster at once.
-        for row in table().into_iter().filter(|row| row.id != "take_keys_of_snapshot") {
+        for row in access_table().into_iter().filter(|row| row.id != "take_keys_of_snapshot") {
             let path = app.url(&format!("/api/v1{}", row.path));
             let mut request = client.request(row.method.clone(), path).bearer_auth(token.expose_secret());
             if let Some(body) = &row.body {
                 request = request.json(body);
             }
             let status = request.send().await.expect(row.id).status();
-            let (who, about) =
-                (format!("{} as {role}, {there} there", row.id), row.path.starts_with("/clusters/c-none"));
-            let counts = if about { there.role() } else { Some(role) };
-            match counts {
-                None if role < row.least => assert_eq!(status, StatusCode::FORBIDDEN, "{who}"),
-                None => assert_eq!(status, StatusCode::NOT_FOUND, "{who}"),
-                Some(role) if role < row.least => assert_eq!(status, StatusCode::FORBIDDEN, "{who}"),
-                Some(_) => assert!(status != StatusCode::FORBIDDEN && !status.is_server_error(), "{who}: {status}"),
+            let (caller, is_cluster_path) =
+                (format!("{} as {role}, {cluster_role} there", row.id), row.path.starts_with("/clusters/c-none"));
+            let effective_role = if is_cluster_path { cluster_role.role() } else { Some(role) };
+            match effective_role {
+                None if role < row.min_role => assert_eq!(status, StatusCode::FORBIDDEN, "{caller}"),
+                None => assert_eq!(status, StatusCode::NOT_FOUND, "{caller}"),
+                Some(role) if role < row.min_role => assert_eq!(status, StatusCode::FORBIDDEN, "{caller}"),
+                Some(_) => assert!(status != StatusCode::FORBIDDEN && !status.is_server_error(), "{caller}: {status}"),
             }
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cookie_is_no_proof_for_the_api_and_a_token_none_for_pages() {
+async fn api_rejects_cookies_and_ui_endpoints_reject_tokens() {
     let app = App::with_users().await;
     let browser = app.logged_in("admin").await;
     assert_eq!(browser.page("/api/v1/hosts").await.status(), StatusCode::UNAUTHORIZED);

@@ -27,11 +27,11 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const SECRET: &str = "a-secret-of-enough-length";
 
 /// What arrived.
-type Arrived = Arc<Mutex<Vec<String>>>;
+type ReceivedLines = Arc<Mutex<Vec<String>>>;
 
 /// The newest rows and how sending goes, asked in a way that leaves no row.
 async fn page(app: &App) -> AuditPage {
@@ -40,36 +40,36 @@ async fn page(app: &App) -> AuditPage {
 }
 
 /// The frames of RFC 6587 in a stream that ends.
-async fn frames(mut stream: impl AsyncRead + Unpin, arrived: &Arrived) {
+async fn read_frames(mut stream: impl AsyncRead + Unpin, received: &ReceivedLines) {
     let mut bytes = Vec::new();
     if stream.read_to_end(&mut bytes).await.is_err() {
         return;
     }
     let mut rest = bytes.as_slice();
-    while let Some(blank) = rest.iter().position(|byte| *byte == b' ') {
-        let length: usize = std::str::from_utf8(&rest[..blank]).expect("digits").parse().expect("a length");
-        let (line, after) = rest[blank + 1..].split_at(length);
-        arrived.lock().expect("lock").push(String::from_utf8(line.to_vec()).expect("UTF-8"));
+    while let Some(space) = rest.iter().position(|byte| *byte == b' ') {
+        let length: usize = std::str::from_utf8(&rest[..space]).expect("digits").parse().expect("a length");
+        let (line, after) = rest[space + 1..].split_at(length);
+        received.lock().expect("lock").push(String::from_utf8(line.to_vec()).expect("UTF-8"));
         rest = after;
     }
 }
 
 /// The numbers of the rows in lines of syslog.
-fn seqs(arrived: &Arrived) -> Vec<i64> {
-    let lines = arrived.lock().expect("lock").clone();
+fn seqs(received: &ReceivedLines) -> Vec<i64> {
+    let lines = received.lock().expect("lock").clone();
     let seq = |line: &String| line.split("seq=\"").nth(1)?.split('"').next()?.parse().ok();
     lines.iter().map(|line| seq(line).unwrap_or_else(|| panic!("no number in {line}"))).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_syslog_server_that_was_down_gets_every_row_in_order() {
+async fn syslog_server_receives_every_record_in_order_after_an_outage() {
     // Bound but not listening: connections are refused, and no other test can take the port.
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("port");
     let server = format!("tcp://{}", socket.local_addr().expect("address"));
-    let app = App::with(|settings| settings.audit_syslog = Some(server.parse().expect("server"))).await;
+    let app = App::with_settings(|settings| settings.audit_syslog = Some(server.parse().expect("server"))).await;
     app.add_user("admin", Role::Admin).await;
-    until(PATIENCE, "the page says that nothing arrives", async || {
+    until(TIMEOUT, "the page says that nothing arrives", async || {
         let shipping = &page(&app).await.shipping[0];
         shipping.problem.contains("Connecting failed") && shipping.failing_since.is_some() && shipping.shipped == 0
     })
@@ -77,23 +77,23 @@ async fn a_syslog_server_that_was_down_gets_every_row_in_order() {
     // Nobody waited for it meanwhile.
     app.add_user("otto", Role::Viewer).await;
 
-    let (listener, arrived) = (socket.listen(16).expect("the same port"), Arrived::default());
-    let into = Arc::clone(&arrived);
+    let (listener, received) = (socket.listen(16).expect("the same port"), ReceivedLines::default());
+    let sink = Arc::clone(&received);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            frames(stream, &into).await;
+            read_frames(stream, &sink).await;
         }
     });
-    until(PATIENCE, "all rows arrived", async || {
+    until(TIMEOUT, "all rows arrived", async || {
         let page = page(&app).await;
         let newest = page.events[0].seq;
-        let (shipping, seqs) = (&page.shipping[0], seqs(&arrived));
+        let (shipping, seqs) = (&page.shipping[0], seqs(&received));
         shipping.problem.is_empty() && shipping.waiting == 0 && seqs.last() == Some(&newest)
     })
     .await;
-    let seqs = seqs(&arrived);
+    let seqs = seqs(&received);
     assert!(seqs.iter().copied().eq(1..=seqs.len() as i64), "{seqs:?}");
-    let lines = arrived.lock().expect("lock").clone();
+    let lines = received.lock().expect("lock").clone();
     assert!(
         lines[0].starts_with("<110>1 ") && lines[0].contains(" quorate - audit [quorate@32473 seq=\"1\""),
         "{}",
@@ -104,8 +104,8 @@ async fn a_syslog_server_that_was_down_gets_every_row_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_syslog_server_is_spoken_to_through_tls_that_is_vouched_for() {
-    let (pki, arrived) = (Pki::new("logs"), Arrived::default());
+async fn syslog_over_tls_verifies_the_server_certificate() {
+    let (pki, received) = (Pki::new("logs"), ReceivedLines::default());
     let pair = pki.member(&["localhost", "127.0.0.1"]);
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().expect("versions");
@@ -114,78 +114,78 @@ async fn a_syslog_server_is_spoken_to_through_tls_that_is_vouched_for() {
     let acceptor =
         TlsAcceptor::from(Arc::new(config.with_no_client_auth().with_single_cert(chain, key).expect("pair")));
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
-    let (server, into) = (format!("tls://{}", listener.local_addr().expect("address")), Arc::clone(&arrived));
+    let (server, sink) = (format!("tls://{}", listener.local_addr().expect("address")), Arc::clone(&received));
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             if let Ok(stream) = acceptor.accept(stream).await {
-                frames(stream, &into).await;
+                read_frames(stream, &sink).await;
             }
         }
     });
     let dir = tempfile::tempdir().expect("dir");
-    let ship = async |authority: &Pki| {
+    let start_app = async |authority: &Pki| {
         let file = dir.path().join("ca.pem");
         std::fs::write(&file, authority.ca_pem()).expect("write");
-        App::with(|settings| {
+        App::with_settings(|settings| {
             settings.audit_syslog = Some(server.parse().expect("server"));
             settings.audit_ca = Some(file);
         })
         .await
     };
-    let stranger = ship(&Pki::new("others")).await;
-    stranger.add_user("admin", Role::Admin).await;
-    until(PATIENCE, "an unknown authority is refused", async || {
-        page(&stranger).await.shipping[0].problem.contains("TLS failed")
+    let wrong_ca_app = start_app(&Pki::new("others")).await;
+    wrong_ca_app.add_user("admin", Role::Admin).await;
+    until(TIMEOUT, "an unknown authority is refused", async || {
+        page(&wrong_ca_app).await.shipping[0].problem.contains("TLS failed")
     })
     .await;
-    assert!(arrived.lock().expect("lock").is_empty());
-    let app = ship(&pki).await;
+    assert!(received.lock().expect("lock").is_empty());
+    let app = start_app(&pki).await;
     app.add_user("admin", Role::Admin).await;
-    until(PATIENCE, "rows arrived", async || {
-        arrived.lock().expect("lock").iter().any(|line| line.contains("user.add"))
+    until(TIMEOUT, "rows arrived", async || {
+        received.lock().expect("lock").iter().any(|line| line.contains("user.add"))
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn datagrams_carry_a_row_each() {
+async fn syslog_over_udp_sends_one_record_per_datagram() {
     let socket = UdpSocket::bind("127.0.0.1:0").await.expect("port");
     let server = format!("udp://{}", socket.local_addr().expect("address"));
-    let _app = App::with(|settings| settings.audit_syslog = Some(server.parse().expect("server"))).await;
+    let _app = App::with_settings(|settings| settings.audit_syslog = Some(server.parse().expect("server"))).await;
     let mut datagram = vec![0; 65_536];
-    let read = tokio::time::timeout(PATIENCE, socket.recv(&mut datagram)).await.expect("in time").expect("a datagram");
-    let line = String::from_utf8(datagram[..read].to_vec()).expect("UTF-8");
+    let length = tokio::time::timeout(TIMEOUT, socket.recv(&mut datagram)).await.expect("in time").expect("a datagram");
+    let line = String::from_utf8(datagram[..length].to_vec()).expect("UTF-8");
     assert!(line.starts_with("<110>1 ") && line.contains("seq=\"1\"") && line.contains("vault.create"), "{line}");
 }
 
 /// A receiver, and what it answers.
 #[derive(Clone)]
-struct Receiver {
-    answer: Arc<Mutex<(StatusCode, Option<String>)>>,
+struct WebhookReceiver {
+    response: Arc<Mutex<(StatusCode, Option<String>)>>,
     batches: Arc<Mutex<Vec<(HeaderMap, Bytes)>>>,
 }
 
-impl Receiver {
-    async fn listen(answer: StatusCode, location: Option<String>) -> (Self, SocketAddr) {
-        let receiver = Self { answer: Arc::new(Mutex::new((answer, location))), batches: Arc::default() };
+impl WebhookReceiver {
+    async fn listen(status: StatusCode, location: Option<String>) -> (Self, SocketAddr) {
+        let receiver = Self { response: Arc::new(Mutex::new((status, location))), batches: Arc::default() };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
         let address = listener.local_addr().expect("address");
-        let app = Router::new().route("/in/s3cret", routing::post(Self::take)).with_state(receiver.clone());
+        let app = Router::new().route("/in/s3cret", routing::post(Self::receive)).with_state(receiver.clone());
         tokio::spawn(async move { axum::serve(listener, app).await });
         (receiver, address)
     }
 
-    async fn take(State(this): State<Self>, headers: HeaderMap, body: Bytes) -> axum::response::Response {
+    async fn receive(State(this): State<Self>, headers: HeaderMap, body: Bytes) -> axum::response::Response {
         this.batches.lock().expect("lock").push((headers, body));
-        let (status, location) = this.answer.lock().expect("lock").clone();
+        let (status, location) = this.response.lock().expect("lock").clone();
         match location {
             Some(to) => (status, [("location", to)]).into_response(),
             None => status.into_response(),
         }
     }
 
-    fn answers(&self, status: StatusCode) {
-        *self.answer.lock().expect("lock") = (status, None);
+    fn respond_with(&self, status: StatusCode) {
+        *self.response.lock().expect("lock") = (status, None);
     }
 
     fn count(&self) -> usize {
@@ -193,12 +193,12 @@ impl Receiver {
     }
 }
 
-async fn posting(to: SocketAddr) -> (App, tempfile::TempDir) {
+async fn app_with_webhook(address: SocketAddr) -> (App, tempfile::TempDir) {
     let dir = tempfile::tempdir().expect("dir");
     let secret = dir.path().join("secret");
     std::fs::write(&secret, format!("{SECRET}\n")).expect("write");
-    let app = App::with(|settings: &mut Settings| {
-        settings.audit_webhook = Some(format!("http://{to}/in/s3cret").parse().expect("url"));
+    let app = App::with_settings(|settings: &mut Settings| {
+        settings.audit_webhook = Some(format!("http://{address}/in/s3cret").parse().expect("url"));
         settings.audit_webhook_secret = Some(secret);
     })
     .await;
@@ -207,19 +207,17 @@ async fn posting(to: SocketAddr) -> (App, tempfile::TempDir) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_webhook_gets_signed_batches_and_what_it_refused_again() {
-    let (receiver, address) = Receiver::listen(StatusCode::SERVICE_UNAVAILABLE, None).await;
-    let (app, _dir) = posting(address).await;
-    until(PATIENCE, "the refusal is shown", async || {
-        page(&app).await.shipping[0].problem.contains("returned HTTP 503")
-    })
-    .await;
-    let shown = page(&app).await;
-    assert_eq!(shown.shipping[0].target, format!("http://{address}"), "the path may hold a secret");
-    assert!(shown.shipping[0].waiting > 0 && shown.shipping[0].shipped == 0);
-    receiver.answers(StatusCode::NO_CONTENT);
-    let refused = receiver.count();
-    until(PATIENCE, "all rows arrived", async || {
+async fn webhook_receives_signed_batches_and_rejected_batches_are_retried() {
+    let (receiver, address) = WebhookReceiver::listen(StatusCode::SERVICE_UNAVAILABLE, None).await;
+    let (app, _dir) = app_with_webhook(address).await;
+    until(TIMEOUT, "the refusal is shown", async || page(&app).await.shipping[0].problem.contains("returned HTTP 503"))
+        .await;
+    let failing_page = page(&app).await;
+    assert_eq!(failing_page.shipping[0].target, format!("http://{address}"), "the path may hold a secret");
+    assert!(failing_page.shipping[0].waiting > 0 && failing_page.shipping[0].shipped == 0);
+    receiver.respond_with(StatusCode::NO_CONTENT);
+    let rejected_count = receiver.count();
+    until(TIMEOUT, "all rows arrived", async || {
         let page = page(&app).await;
         page.shipping[0].problem.is_empty() && page.shipping[0].waiting == 0
     })
@@ -227,37 +225,37 @@ async fn a_webhook_gets_signed_batches_and_what_it_refused_again() {
 
     let batches = receiver.batches.lock().expect("lock").clone();
     let mut rows: Vec<AuditEvent> = Vec::new();
-    for (headers, body) in &batches[refused..] {
+    for (headers, body) in &batches[rejected_count..] {
         assert_eq!(headers["content-type"], "application/x-ndjson");
         let signature = headers["quorate-signature"].to_str().expect("text");
         let (t, v1) = signature.strip_prefix("t=").and_then(|s| s.split_once(",v1=")).expect("both parts");
         let mut mac = Hmac::<Sha256>::new_from_slice(SECRET.as_bytes()).expect("any length");
         mac.update(format!("{t}.").as_bytes());
         mac.update(body);
-        let wanted: String = mac.finalize().into_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(v1, wanted);
+        let expected: String = mac.finalize().into_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(v1, expected);
         let text = std::str::from_utf8(body).expect("UTF-8");
         rows.extend(text.lines().map(|line| serde_json::from_str::<AuditEvent>(line).expect("a row")));
     }
-    let mut kept = page(&app).await.events;
-    kept.reverse();
-    assert_eq!(rows, kept[..rows.len()], "every row as it is kept, in order, from the first on");
+    let mut stored = page(&app).await.events;
+    stored.reverse();
+    assert_eq!(rows, stored[..rows.len()], "every row as it is kept, in order, from the first on");
     assert!(!rows.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_webhook_that_points_elsewhere_is_not_followed() {
-    let (elsewhere, there) = Receiver::listen(StatusCode::OK, None).await;
-    let to = Some(format!("http://{there}/in/s3cret"));
-    let (receiver, address) = Receiver::listen(StatusCode::TEMPORARY_REDIRECT, to).await;
-    let (app, _dir) = posting(address).await;
-    until(PATIENCE, "the redirect is shown", async || {
+async fn webhook_redirect_is_not_followed() {
+    let (redirect_target, target_address) = WebhookReceiver::listen(StatusCode::OK, None).await;
+    let location = Some(format!("http://{target_address}/in/s3cret"));
+    let (receiver, address) = WebhookReceiver::listen(StatusCode::TEMPORARY_REDIRECT, location).await;
+    let (app, _dir) = app_with_webhook(address).await;
+    until(TIMEOUT, "the redirect is shown", async || {
         let problem = page(&app).await.shipping[0].problem.clone();
         problem.contains("307") && problem.contains("not followed")
     })
     .await;
     assert!(receiver.count() > 0);
-    assert_eq!(elsewhere.count(), 0);
-    let silent = TcpStream::connect(there).await;
-    assert!(silent.is_ok(), "it was there to be followed to");
+    assert_eq!(redirect_target.count(), 0);
+    let connection = TcpStream::connect(target_address).await;
+    assert!(connection.is_ok(), "it was there to be followed to");
 }

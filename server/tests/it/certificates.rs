@@ -3,24 +3,24 @@
 use crate::support::App;
 use quorate_core::clock::{Clock, SystemClock, TestClock};
 use quorate_domain::Role;
-use quorate_etcd::Material;
+use quorate_etcd::RawCredentials;
 use quorate_testkit::{
     app::text,
-    etcd::{CALL, SecuredEtcd},
-    pki::{Pair, Pki},
+    etcd::{CALL_TIMEOUT, SecuredEtcd},
+    pki::{PemPair, Pki},
 };
 use reqwest::{Method, StatusCode};
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};
 
-struct Adopted {
+struct AdoptedCluster {
     app: App,
     etcd: SecuredEtcd,
     token: String,
     id: String,
 }
 
-impl Adopted {
+impl AdoptedCluster {
     async fn new() -> Self {
         let mut etcd = SecuredEtcd::start().await;
         // etcd judges the issued certificates by the real time.
@@ -29,13 +29,13 @@ impl Adopted {
         app.add_user("admin", Role::Admin).await;
         let token = app.token(Role::Admin, true).await;
         let post = async |path: &str, body: Value| app.api(&token, Method::POST, path, body).await.1;
-        let Material { ca, certificate, key, .. } = etcd.material();
+        let RawCredentials { ca, certificate, key, .. } = etcd.credentials();
         let access =
             post("/credentials", json!({"ca": ca, "certificate": certificate, "key": key.expose_secret()})).await;
         let params = json!({"name": "orders", "endpoint": etcd.process_mut().client_url(), "access": access["id"]});
         let plan = post("/plans", json!({"kind": "adopt_cluster", "params": params})).await;
         let start = json!({"kind": "adopt_cluster", "params": plan["params"], "digest": plan["digest"]});
-        app.done(&token, &text(&post("/operations", start).await["operation"])).await;
+        app.wait_until_done(&token, &text(&post("/operations", start).await["operation"])).await;
         let id = text(&app.api(&token, Method::GET, "/clusters", Value::Null).await.1[0]["id"]);
         Self { app, etcd, token, id }
     }
@@ -44,62 +44,62 @@ impl Adopted {
         self.app.api(&self.token, method, &format!("/clusters/{}{path}", self.id), body).await
     }
 
-    async fn ok(&self, method: Method, path: &str, body: Value) -> Value {
-        let (status, answer) = self.call(method, path, body).await;
-        assert!(status.is_success(), "{path}: {status} {answer}");
-        answer
+    async fn call_ok(&self, method: Method, path: &str, body: Value) -> Value {
+        let (status, response) = self.call(method, path, body).await;
+        assert!(status.is_success(), "{path}: {status} {response}");
+        response
     }
 
-    async fn refused(&self, method: Method, path: &str, body: Value, reason: &str) {
-        let (status, answer) = self.call(method, path, body).await;
-        assert!(status.is_client_error() && text(&answer["title"]).contains(reason), "{path}: {status} {answer}");
+    async fn assert_rejected(&self, method: Method, path: &str, body: Value, reason: &str) {
+        let (status, response) = self.call(method, path, body).await;
+        assert!(status.is_client_error() && text(&response["title"]).contains(reason), "{path}: {status} {response}");
     }
 }
 
-fn ca_of(pki: &Pki) -> Value {
+fn ca_body(pki: &Pki) -> Value {
     json!({"certificate": pki.ca_pem(), "key": pki.ca_key_pem()})
 }
 
-fn body(pair: &Pair) -> Value {
+fn pair_body(pair: &PemPair) -> Value {
     json!({"certificate": pair.certificate, "key": pair.key})
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_imported_ca_issues_client_certificates_that_etcd_accepts() {
-    let cluster = Adopted::new().await;
-    let (own, other) = (cluster.etcd.pki(), Pki::new("another CA"));
+    let cluster = AdoptedCluster::new().await;
+    let (own_pki, other_pki) = (cluster.etcd.pki(), Pki::new("another CA"));
     let client = json!({"name": "patroni"});
-    cluster.refused(Method::POST, "/client-certificates", client.clone(), "no CA key").await;
-    let mismatched = json!({"certificate": own.ca_pem(), "key": other.ca_key_pem()});
-    cluster.refused(Method::PUT, "/ca", mismatched, "does not match").await;
-    cluster.refused(Method::PUT, "/ca", ca_of(&other), "does not trust").await;
-    assert!(cluster.ok(Method::GET, "/ca", Value::Null).await["current"].is_null());
+    cluster.assert_rejected(Method::POST, "/client-certificates", client.clone(), "no CA key").await;
+    let mismatched = json!({"certificate": own_pki.ca_pem(), "key": other_pki.ca_key_pem()});
+    cluster.assert_rejected(Method::PUT, "/ca", mismatched, "does not match").await;
+    cluster.assert_rejected(Method::PUT, "/ca", ca_body(&other_pki), "does not trust").await;
+    assert!(cluster.call_ok(Method::GET, "/ca", Value::Null).await["current"].is_null());
 
-    cluster.ok(Method::PUT, "/ca", ca_of(own)).await;
-    let mut next = ca_of(&other);
+    cluster.call_ok(Method::PUT, "/ca", ca_body(own_pki)).await;
+    let mut next = ca_body(&other_pki);
     next["rotation"] = json!(true);
-    let stored = cluster.ok(Method::PUT, "/ca", next).await;
+    let stored = cluster.call_ok(Method::PUT, "/ca", next).await;
     assert_eq!(stored["current"]["common_name"], "quorate test authority");
     assert_eq!(stored["next"]["common_name"], "another CA");
 
-    cluster.refused(Method::POST, "/client-certificates", json!({"name": "a/b"}), "letters").await;
-    let mut keys = vec![own.ca_key_pem(), other.ca_key_pem()];
+    cluster.assert_rejected(Method::POST, "/client-certificates", json!({"name": "a/b"}), "letters").await;
+    let mut keys = vec![own_pki.ca_key_pem(), other_pki.ca_key_pem()];
     let mut connect = async |request: Value| {
-        let issued = cluster.ok(Method::POST, "/client-certificates", request).await;
+        let issued = cluster.call_ok(Method::POST, "/client-certificates", request).await;
         let [ca, certificate, key] = ["ca", "certificate", "key"].map(|field| text(&issued[field]));
-        assert_eq!(ca, own.ca_pem() + &other.ca_pem());
+        assert_eq!(ca, own_pki.ca_pem() + &other_pki.ca_pem());
         keys.push(key.clone());
-        cluster.etcd.client(&Material { ca, certificate, key: key.into(), ..Material::default() })
+        cluster.etcd.client(&RawCredentials { ca, certificate, key: key.into(), ..RawCredentials::default() })
     };
     let (anonymous, root) = (connect(client).await, connect(json!({"name": "ops", "user": "root"})).await);
     let read = async |client: &quorate_etcd::MemberClient| {
-        client.call(CALL, async |etcd| Ok(etcd.kv_client().get("key", None).await?)).await.is_ok()
+        client.call(CALL_TIMEOUT, async |etcd| Ok(etcd.kv_client().get("key", None).await?)).await.is_ok()
     };
     assert!(read(&anonymous).await);
-    cluster.etcd.enable_users().await;
+    cluster.etcd.enable_auth().await;
     assert!(read(&root).await && !read(&anonymous).await, "only `user` becomes the Common Name");
 
-    let audit = cluster.app.audit().await.join("\n");
+    let audit = cluster.app.audit_log().await.join("\n");
     assert!(audit.contains("ca.import|ok") && audit.contains("OU=ops, CN=root"), "{audit}");
     let mut readable = format!("{audit}{stored}").into_bytes();
     for file in std::fs::read_dir(cluster.app.data_dir()).unwrap() {
@@ -108,33 +108,33 @@ async fn an_imported_ca_issues_client_certificates_that_etcd_accepts() {
     let readable = String::from_utf8_lossy(&readable);
     assert!(keys.iter().all(|key| !readable.contains(key.lines().nth(2).unwrap())));
 
-    cluster.ok(Method::DELETE, "", Value::Null).await;
-    assert!(cluster.app.beside().await.certificates(&cluster.id.parse().unwrap()).await.unwrap().is_empty());
+    cluster.call_ok(Method::DELETE, "", Value::Null).await;
+    assert!(cluster.app.open_store().await.certificates(&cluster.id.parse().unwrap()).await.unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_list_shows_what_is_served_and_uploads_are_validated() {
-    let cluster = Adopted::new().await;
-    let (own, other) = (cluster.etcd.pki(), Pki::new("another CA"));
+async fn certificate_list_shows_served_certificates_and_uploads_are_validated() {
+    let cluster = AdoptedCluster::new().await;
+    let (own_pki, other_pki) = (cluster.etcd.pki(), Pki::new("another CA"));
     let listed = async || {
-        let list = cluster.ok(Method::GET, "/certificates", Value::Null).await;
+        let list = cluster.call_ok(Method::GET, "/certificates", Value::Null).await;
         let row = |entry: &Value| format!("{} {}", text(&entry["usage"]), entry["validity"].as_str().unwrap_or("none"));
         list.as_array().unwrap().iter().map(row).collect::<Vec<_>>()
     };
     assert_eq!(listed().await, ["client valid", "console valid", "ca valid"]);
-    cluster.etcd.serve(&other.expired_member(&["elsewhere"]));
+    cluster.etcd.serve(&other_pki.expired_member(&["elsewhere"]));
     assert_eq!(listed().await, ["client expired", "console valid", "ca valid"]);
 
     let path = "/member-certificates/db4";
-    cluster.refused(Method::PUT, path, body(&other.member(&["db4"])), "does not chain").await;
-    cluster.refused(Method::PUT, path, body(&own.expired_member(&["db4"])), "expired at").await;
-    let stored = cluster.ok(Method::PUT, path, body(&own.member(&["db4", "10.0.0.4"]))).await;
+    cluster.assert_rejected(Method::PUT, path, pair_body(&other_pki.member(&["db4"])), "does not chain").await;
+    cluster.assert_rejected(Method::PUT, path, pair_body(&own_pki.expired_member(&["db4"])), "expired at").await;
+    let stored = cluster.call_ok(Method::PUT, path, pair_body(&own_pki.member(&["db4", "10.0.0.4"]))).await;
     assert_eq!(stored["supplied"]["db4"]["names"], json!(["db4", "10.0.0.4"]));
-    cluster.ok(Method::DELETE, path, Value::Null).await;
-    cluster.refused(Method::DELETE, path, Value::Null, "not found").await;
+    cluster.call_ok(Method::DELETE, path, Value::Null).await;
+    cluster.assert_rejected(Method::DELETE, path, Value::Null, "not found").await;
 
     assert_eq!(stored["auto_renew"], true);
-    assert_eq!(cluster.ok(Method::PUT, "/auto-renew", json!({"enabled": false})).await["auto_renew"], false);
+    assert_eq!(cluster.call_ok(Method::PUT, "/auto-renew", json!({"enabled": false})).await["auto_renew"], false);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -147,14 +147,14 @@ async fn certificates_from_plain_openssl_commands_work_or_are_explained() {
         let output = std::process::Command::new("sh").args(["-c", &script]).current_dir(&dir).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let key = std::fs::read_to_string(dir.path().join("key.pem")).unwrap();
-        Pair { certificate: String::from_utf8(output.stdout).unwrap(), key }
+        PemPair { certificate: String::from_utf8(output.stdout).unwrap(), key }
     };
     // OpenSSL before 3.2 makes this one X.509 version 1.
-    let Pair { certificate, key } = create("| openssl x509 -req");
-    let material = Material { certificate, key: key.into(), ..etcd.material() };
-    etcd.client(&material).status(CALL).await.unwrap();
+    let PemPair { certificate, key } = create("| openssl x509 -req");
+    let material = RawCredentials { certificate, key: key.into(), ..etcd.credentials() };
+    etcd.client(&material).status(CALL_TIMEOUT).await.unwrap();
 
     etcd.serve(&create("-x509"));
-    let error = etcd.client(&material).status(CALL).await.unwrap_err().to_string();
+    let error = etcd.client(&material).status(CALL_TIMEOUT).await.unwrap_err().to_string();
     assert!(error.contains("basicConstraints=CA:FALSE"), "{error}");
 }

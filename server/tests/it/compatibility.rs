@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 
 /// One directory per release.
 fn releases() -> Vec<PathBuf> {
-    let top = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases");
-    let mut releases: Vec<PathBuf> = top.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
-    assert!(!releases.is_empty(), "no release in {}", top.display());
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases");
+    let mut releases: Vec<PathBuf> = root.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
+    assert!(!releases.is_empty(), "no release in {}", root.display());
     releases.sort();
     releases
 }

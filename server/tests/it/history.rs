@@ -1,8 +1,8 @@
 //! Metric history of a real cluster, over HTTP.
 
 use crate::{
-    keys::Keys,
-    support::{outcome, until},
+    keys::ClusterFixture,
+    support::{send_json, until},
 };
 use quorate_domain::Role;
 use reqwest::{Method, StatusCode};
@@ -15,8 +15,8 @@ fn values(history: &Value, metric: &str) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_are_sampled_without_a_browser_and_missing_data_is_null() {
-    let keys = Keys::of(1).await;
-    let read = async |range: &str| keys.get("/metrics", &[("range", range)]).await;
+    let fixture = ClusterFixture::new(1).await;
+    let read = async |range: &str| fixture.get("/metrics", &[("range", range)]).await;
     let sampled = async || values(&read("1h").await, "memory_bytes").last().is_some_and(Value::is_number);
     until("the first sample is taken", sampled).await;
     for (range, points) in [("1h", 60), ("6h", 360), ("24h", 288), ("7d", 168), ("30d", 720)] {
@@ -28,8 +28,9 @@ async fn members_are_sampled_without_a_browser_and_missing_data_is_null() {
         let marks = history["marks"].as_array().expect("marks");
         assert!(marks.iter().any(|mark| mark["operation"].is_string()), "the adoption is marked: {marks:?}");
     }
-    let (status, problem) = outcome(keys.asked(Role::Viewer, Method::GET, "/metrics", &[("range", "1y")])).await;
+    let (status, problem) =
+        send_json(fixture.cluster_request(Role::Viewer, Method::GET, "/metrics", &[("range", "1y")])).await;
     assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
-    let unknown = outcome(keys.request(Role::Viewer, Method::GET, "/clusters/c-none/metrics")).await;
+    let unknown = send_json(fixture.request(Role::Viewer, Method::GET, "/clusters/c-none/metrics")).await;
     assert_eq!(unknown.0, StatusCode::NOT_FOUND);
 }

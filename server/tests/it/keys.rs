@@ -1,27 +1,27 @@
 //! The key browser over HTTP, on real etcd that is adopted as a person would: without a host. What bytes, numbers and
 //! races do on the way is asked here; rules that are pure are asked beside their code.
 
-mod awkward;
 mod crash;
+mod edge_cases;
 mod edits;
 mod files;
 mod formats;
 mod input;
 mod maintenance;
+mod permissions;
 mod reading;
-mod rights;
 mod roles;
 mod snapshots;
 mod soak_kubernetes;
 
-use crate::support::{App, outcome, until};
+use crate::support::{App, send_json, until};
 use quorate_domain::Role;
 use quorate_testkit::etcd::EtcdCluster;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use serde_json::{Value, json};
 
 /// A console that has a cluster, and its three users with tokens.
-pub(crate) struct Keys {
+pub(crate) struct ClusterFixture {
     pub(crate) app: App,
     etcd: EtcdCluster,
     pub(crate) cluster: String,
@@ -29,35 +29,35 @@ pub(crate) struct Keys {
     pub(crate) http: Client,
 }
 
-impl Keys {
+impl ClusterFixture {
     /// Over a new cluster of so many members.
-    pub(crate) async fn of(members: usize) -> Self {
-        Self::over(EtcdCluster::start(members).await, Value::Null).await
+    pub(crate) async fn new(members: usize) -> Self {
+        Self::with_cluster(EtcdCluster::start(members).await, Value::Null).await
     }
 
     /// Over a cluster that wants this of its clients.
-    pub(crate) async fn over(etcd: EtcdCluster, credentials: Value) -> Self {
+    pub(crate) async fn with_cluster(etcd: EtcdCluster, credentials: Value) -> Self {
         let app = App::with_users().await;
         let tokens = [
             app.token(Role::Viewer, true).await,
             app.token(Role::Operator, true).await,
             app.token(Role::Admin, true).await,
         ];
-        let mut keys = Self { app, etcd, cluster: String::new(), tokens, http: Client::new() };
-        keys.adopt(credentials).await;
-        keys
+        let mut fixture = Self { app, etcd, cluster: String::new(), tokens, http: Client::new() };
+        fixture.adopt(credentials).await;
+        fixture
     }
 
     async fn adopt(&mut self, credentials: Value) {
-        self.cluster = self.adopted("orders", &self.etcd, credentials).await;
+        self.cluster = self.adopt_cluster("orders", &self.etcd, credentials).await;
     }
 
     /// Takes another cluster in; answers its id.
-    pub(crate) async fn adopted(&self, name: &str, etcd: &EtcdCluster, credentials: Value) -> String {
-        self.adopted_at(name, etcd.member(0).client_url(), credentials).await
+    pub(crate) async fn adopt_cluster(&self, name: &str, etcd: &EtcdCluster, credentials: Value) -> String {
+        self.adopt_endpoint(name, etcd.member(0).client_url(), credentials).await
     }
 
-    async fn adopted_at(&self, name: &str, endpoint: &str, credentials: Value) -> String {
+    async fn adopt_endpoint(&self, name: &str, endpoint: &str, credentials: Value) -> String {
         let mut params = json!({"name": name, "endpoint": endpoint});
         if !credentials.is_null() {
             params["access"] = self.json(Method::POST, "/credentials", credentials).await["id"].clone();
@@ -65,7 +65,7 @@ impl Keys {
         let plan = self.json(Method::POST, "/plans", json!({"kind": "adopt_cluster", "params": params})).await;
         let start = json!({"kind": "adopt_cluster", "params": plan["params"], "digest": plan["digest"]});
         let started = self.json(Method::POST, "/operations", start).await;
-        self.done(&started).await;
+        self.wait_until_done(&started).await;
         let clusters = self.json(Method::GET, "/clusters", Value::Null).await;
         let mut clusters = clusters.as_array().expect("clusters").iter();
         let cluster = clusters.find(|cluster| cluster["name"] == name).expect("it is listed");
@@ -77,12 +77,12 @@ impl Keys {
     }
 
     /// Waits until the operation that this response started is done.
-    pub(crate) async fn done(&self, started: &Value) {
-        self.app.done(&self.tokens[2], started["operation"].as_str().expect("an id")).await;
+    pub(crate) async fn wait_until_done(&self, started: &Value) {
+        self.app.wait_until_done(&self.tokens[2], started["operation"].as_str().expect("an id")).await;
     }
 
     pub(crate) fn request(&self, role: Role, method: Method, path: &str) -> RequestBuilder {
-        let token = &self.tokens[Role::ALL.iter().position(|known| *known == role).expect("a role")];
+        let token = &self.tokens[Role::ALL.iter().position(|candidate| *candidate == role).expect("a role")];
         self.http.request(method, self.app.url(&format!("/api/v1{path}"))).bearer_auth(token)
     }
 
@@ -94,63 +94,69 @@ impl Keys {
         }
         let response = request.send().await.expect(path);
         let status = response.status();
-        let answer = response.json().await.unwrap_or(Value::Null);
-        assert!(status.is_success(), "{path}: {status} {answer}");
-        answer
+        let response_body = response.json().await.unwrap_or(Value::Null);
+        assert!(status.is_success(), "{path}: {status} {response_body}");
+        response_body
     }
 
     /// Something below this cluster.
-    pub(crate) fn asked(&self, role: Role, method: Method, path: &str, query: &[(&str, &str)]) -> RequestBuilder {
+    pub(crate) fn cluster_request(
+        &self,
+        role: Role,
+        method: Method,
+        path: &str,
+        query: &[(&str, &str)],
+    ) -> RequestBuilder {
         self.request(role, method, &format!("/clusters/{}{path}", self.cluster)).query(query)
     }
 
     /// GET as admin, expecting success.
     pub(crate) async fn get(&self, path: &str, query: &[(&str, &str)]) -> Value {
-        let (status, answer) = outcome(self.asked(Role::Admin, Method::GET, path, query)).await;
-        assert_eq!(status, StatusCode::OK, "{path} {query:?}: {answer}");
-        answer
+        let (status, response) = send_json(self.cluster_request(Role::Admin, Method::GET, path, query)).await;
+        assert_eq!(status, StatusCode::OK, "{path} {query:?}: {response}");
+        response
     }
 
     /// POST as admin.
     async fn post(&self, path: &str, body: Value) -> (StatusCode, Value) {
-        outcome(self.asked(Role::Admin, Method::POST, path, &[]).json(&body)).await
+        send_json(self.cluster_request(Role::Admin, Method::POST, path, &[]).json(&body)).await
     }
 
     /// Writes a key as admin; `seen` 0 makes it.
-    async fn put(&self, key: &str, seen: u64, value: &str) -> (StatusCode, Value) {
-        self.put_with(json!({"key": key, "seen": seen.to_string(), "value": value})).await
+    async fn put(&self, key: &str, mod_revision: u64, value: &str) -> (StatusCode, Value) {
+        self.put_with(json!({"key": key, "seen": mod_revision.to_string(), "value": value})).await
     }
 
     async fn put_with(&self, body: Value) -> (StatusCode, Value) {
-        outcome(self.asked(Role::Admin, Method::PUT, "/keys/value", &[]).json(&body)).await
+        send_json(self.cluster_request(Role::Admin, Method::PUT, "/keys/value", &[]).json(&body)).await
     }
 
     /// Makes a key as admin; its revision.
-    async fn made(&self, key: &str, value: &str) -> u64 {
-        let (status, answer) = self.put(key, 0, value).await;
-        assert_eq!((status, &answer["outcome"]), (StatusCode::OK, &json!("done")), "{key}: {answer}");
-        wide(&answer["revision"])
+    async fn create_key(&self, key: &str, value: &str) -> u64 {
+        let (status, response) = self.put(key, 0, value).await;
+        assert_eq!((status, &response["outcome"]), (StatusCode::OK, &json!("done")), "{key}: {response}");
+        parse_u64(&response["revision"])
     }
 
-    async fn raw(&self, key: &str) -> Response {
-        self.asked(Role::Admin, Method::GET, "/keys/value/raw", &[("key", key)]).send().await.expect("answer")
+    async fn get_raw(&self, key: &str) -> Response {
+        self.cluster_request(Role::Admin, Method::GET, "/keys/value/raw", &[("key", key)]).send().await.expect("answer")
     }
 
     /// The bytes of a value, as admin.
-    async fn bytes(&self, key: &str) -> Vec<u8> {
-        let response = self.raw(key).await;
+    async fn value_bytes(&self, key: &str) -> Vec<u8> {
+        let response = self.get_raw(key).await;
         assert_eq!(response.status(), StatusCode::OK, "{key}");
         response.bytes().await.expect("bytes").to_vec()
     }
 
     /// The names below `prefix`, all pages.
-    async fn names(&self, role: Role, prefix: &str, separator: &str, limit: &str) -> Vec<String> {
+    async fn list_names(&self, role: Role, prefix: &str, separator: &str, limit: &str) -> Vec<String> {
         let mut names = Vec::new();
         let mut after: Option<String> = None;
         loop {
             let mut query = vec![("prefix", prefix), ("separator", separator), ("limit", limit)];
             query.extend(after.as_deref().map(|after| ("after", after)));
-            let (status, page) = outcome(self.asked(role, Method::GET, "/keys", &query)).await;
+            let (status, page) = send_json(self.cluster_request(role, Method::GET, "/keys", &query)).await;
             assert_eq!(status, StatusCode::OK, "{page}");
             let entries = page["entries"].as_array().expect("entries");
             names.extend(entries.iter().map(|entry| entry["name"].as_str().expect("a name").to_owned()));
@@ -163,11 +169,11 @@ impl Keys {
 }
 
 /// A 64-bit number.
-fn wide(value: &Value) -> u64 {
+fn parse_u64(value: &Value) -> u64 {
     value.as_str().and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("{value} is no 64-bit number"))
 }
 
 /// The field that a problem is about.
-pub(crate) fn field(problem: &Value) -> &str {
+pub(crate) fn error_field(problem: &Value) -> &str {
     problem["fields"][0]["field"].as_str().unwrap_or_default()
 }

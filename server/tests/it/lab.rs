@@ -5,11 +5,6 @@ mod adopt;
 mod alerts;
 mod authentication;
 mod back_to_back;
-mod bad_downloads;
-mod bad_hosts;
-mod bad_installs;
-mod bad_members;
-mod brought;
 mod certificates;
 mod claims;
 mod cluster;
@@ -17,27 +12,31 @@ mod company_hosts;
 mod connection;
 mod crash;
 mod dnf;
+mod download_failures;
 mod downloads;
 mod drills;
 mod foreign;
 mod forget;
 mod host_directory;
+mod host_failures;
 mod host_tasks;
 mod install;
+mod install_failures;
 mod install_tls;
 mod join;
 mod journals;
 mod jump;
 mod keys;
 mod layouts;
-mod lines;
 mod many_hosts;
 mod matrix;
+mod member_failures;
 mod membership;
 mod mirror;
 mod packages;
 mod patroni;
 mod read_only;
+mod release_lines;
 mod rescue;
 mod rescue_membership;
 mod restore;
@@ -56,6 +55,7 @@ mod undo;
 mod unit;
 mod upgrade;
 mod upgrade_clients;
+mod uploaded_snapshots;
 mod urls;
 
 use quorate_testkit::{
@@ -67,23 +67,23 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 /// An install takes seconds; a loaded machine may take much longer.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Leased hosts, registered with a console of their own.
-pub(crate) struct Site {
+pub(crate) struct LabEnv {
     pub(crate) app: App,
     pub(crate) lab: Lab,
-    pub(crate) ids: Vec<String>,
+    pub(crate) host_ids: Vec<String>,
     _dir: TempDir,
 }
 
-impl Site {
+impl LabEnv {
     /// `hosts` fresh hosts, registered as the login with passwordless sudo.
     pub(crate) async fn new(hosts: usize) -> Self {
-        Self::as_login(hosts, logins::SUDO, &[]).await
+        Self::with_login(hosts, logins::SUDO, &[]).await
     }
 
-    pub(crate) async fn as_login(hosts: usize, login: &str, environment: &[(&str, &str)]) -> Self {
+    pub(crate) async fn with_login(hosts: usize, login: &str, environment: &[(&str, &str)]) -> Self {
         let lab = Lab::lease(hosts).await;
         let dir = tempfile::tempdir().expect("a directory");
         let app = App::start(env!("CARGO_BIN_EXE_quorate"), &dir.path().join("data"), environment).await;
@@ -91,13 +91,17 @@ impl Site {
         lab.authorize(&key).await;
         let targets: Vec<(String, String)> = lab.hosts().iter().map(|h| (h.target(login), h.name.clone())).collect();
         let ids = app.register(&targets).await;
-        Self { app, lab, ids, _dir: dir }
+        Self { app, lab, host_ids: ids, _dir: dir }
     }
 
     /// Parameters of an install of all hosts from the lab's mirror.
     pub(crate) fn install_params(&self, name: &str) -> Value {
-        let members: Vec<Value> =
-            self.ids.iter().zip(self.lab.hosts()).map(|(id, host)| json!({"host": id, "name": host.name})).collect();
+        let members: Vec<Value> = self
+            .host_ids
+            .iter()
+            .zip(self.lab.hosts())
+            .map(|(id, host)| json!({"host": id, "name": host.name}))
+            .collect();
         json!({"name": name, "members": members, "version": "3.5.16", "download_url": self.lab.mirror()})
     }
 
@@ -120,16 +124,16 @@ async fn assert_host(lab: &Lab, host: &LabHost) {
     let stat = lab
         .exec(host, "stat -c '%n %U:%G %a' /usr/bin/etcd /usr/bin/etcdctl /usr/bin/etcdutl /etc/etcd /etc/etcd/etcd.conf /var/lib/etcd")
         .await;
-    let wanted = "/usr/bin/etcd root:root 755\n/usr/bin/etcdctl root:root 755\n/usr/bin/etcdutl root:root 755\n\
+    let expected = "/usr/bin/etcd root:root 755\n/usr/bin/etcdctl root:root 755\n/usr/bin/etcdutl root:root 755\n\
                   /etc/etcd etcd:etcd 755\n/etc/etcd/etcd.conf etcd:etcd 644\n/var/lib/etcd etcd:etcd 700\n";
-    assert_eq!(stat, wanted, "on {}", host.name);
+    assert_eq!(stat, expected, "on {}", host.name);
     let conf = lab.exec(host, "cat /etc/etcd/etcd.conf").await;
     assert!(conf.contains(&format!("name: '{}'", host.name)), "{conf}");
     assert!(conf.contains("initial-cluster-state: 'existing'"), "{conf}");
     let unit = lab.exec(host, "systemctl is-active etcd; systemctl is-enabled etcd").await;
     assert_eq!(unit, "active\nenabled\n", "on {}", host.name);
-    let left = lab
+    let leftovers = lab
         .exec(host, "ls /var/lib/quorate-host/releases /var/lib/quorate-host/jobs 2>/dev/null | grep -v : || true")
         .await;
-    assert_eq!(left.trim(), "", "nothing of the archive or of jobs is left on {}", host.name);
+    assert_eq!(leftovers.trim(), "", "nothing of the archive or of jobs is left on {}", host.name);
 }

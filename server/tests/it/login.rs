@@ -1,19 +1,19 @@
 //! Set-up, login, throttling, and what ends a session.
 
 use crate::{
-    sign_on::{keep, settings},
+    sign_on::{oidc_settings, save_oidc_settings},
     support::{App, PASSWORD},
 };
-use quorate_core::{Entered, actor::Actor, permit::act};
+use quorate_core::{LoginOutcome, actor::Actor, permit::act};
 use quorate_domain::{Role, Scope};
-use quorate_testkit::provider::CLIENT_SECRET;
+use quorate_testkit::oidc_provider::CLIENT_SECRET;
 use reqwest::StatusCode;
 use secrecy::SecretString;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_set_up_code_makes_one_admin_and_is_spent() {
+async fn setup_code_creates_exactly_one_admin() {
     let app = App::start().await;
     let code = app.console.auth.issue_setup_code().await.expect("code").expect("no user yet").code;
     let browser = app.browser();
@@ -23,17 +23,17 @@ async fn the_set_up_code_makes_one_admin_and_is_spent() {
     let weak = browser.form("setup", &[("code", &code), ("name", "anna"), ("password", "password1234")]).await;
     assert_eq!(weak.status(), StatusCode::UNPROCESSABLE_ENTITY, "and the code stays good");
     let fields = [("code", code.as_str()), ("name", "anna"), ("password", PASSWORD)];
-    let (one, other) = tokio::join!(browser.form("setup", &fields), async {
+    let (first, second) = tokio::join!(browser.form("setup", &fields), async {
         app.browser().form("setup", &[("code", &code), ("name", "otto"), ("password", PASSWORD)]).await.status()
     });
-    let ok = [one.status(), other].iter().filter(|status| **status == StatusCode::OK).count();
-    assert_eq!(ok, 1, "two who try at once get one account between them");
+    let successes = [first.status(), second].iter().filter(|status| **status == StatusCode::OK).count();
+    assert_eq!(successes, 1, "two who try at once get one account between them");
     assert!(!app.console.auth.setup_needed().await.expect("setup"));
     assert!(app.console.auth.issue_setup_code().await.expect("code").is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_set_up_code_ends_after_half_an_hour() {
+async fn setup_code_expires_after_half_an_hour() {
     let app = App::start().await;
     let code = app.console.auth.issue_setup_code().await.expect("code").expect("no user yet").code;
     app.clock.advance(30 * 60 * 1000 + 1);
@@ -42,7 +42,7 @@ async fn a_set_up_code_ends_after_half_an_hour() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_lead_to_the_way_in() {
+async fn pages_redirect_to_setup_or_login() {
     let app = App::start().await;
     let location = |response: reqwest::Response| {
         (response.status(), response.headers().get("location").map(|to| to.to_str().expect("text").to_owned()))
@@ -57,33 +57,33 @@ async fn pages_lead_to_the_way_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unknown_names_and_wrong_passwords_get_one_answer() {
+async fn unknown_name_and_wrong_password_get_the_same_response() {
     let app = App::with_users().await;
     let disabled = app.user_id("viewer").await;
     let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
     app.console.auth.set_disabled(&permit, &disabled, true).await.expect("disabled");
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for (name, password) in [("admin", "wrong password 1"), ("nobody", PASSWORD), ("viewer", PASSWORD)] {
         let response = app.browser().log_in(name, password).await;
         assert_eq!(response.status(), StatusCode::UNAUTHORIZED, "{name}");
-        answers.push(response.text().await.expect("text"));
+        responses.push(response.text().await.expect("text"));
     }
-    assert!(answers.windows(2).all(|pair| pair[0] == pair[1]), "{answers:?}");
-    let audit = app.audit().await;
+    assert!(responses.windows(2).all(|pair| pair[0] == pair[1]), "{responses:?}");
+    let audit = app.audit_log().await;
     let failed: Vec<_> = audit.iter().filter(|row| row.starts_with("session.login|failed")).collect();
     assert_eq!(failed.len(), 3, "{audit:?}");
     assert!(!audit.iter().any(|row| row.contains("nobody")), "what was typed as a name may be a password");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn guesses_are_slowed_and_the_answer_says_for_how_long() {
+async fn login_attempts_are_throttled_and_the_delay_is_reported() {
     let app = App::with_users().await;
     for _ in 0..5 {
         assert_eq!(app.browser().log_in("admin", "wrong password 1").await.status(), StatusCode::UNAUTHORIZED);
     }
-    let slowed = app.browser().log_in("admin", PASSWORD).await;
-    assert_eq!(slowed.status(), StatusCode::TOO_MANY_REQUESTS, "the right password does not help either");
-    let problem: Value = slowed.json().await.expect("json");
+    let throttled = app.browser().log_in("admin", PASSWORD).await;
+    assert_eq!(throttled.status(), StatusCode::TOO_MANY_REQUESTS, "the right password does not help either");
+    let problem: Value = throttled.json().await.expect("json");
     assert!(problem["title"].as_str().expect("title").contains("1 second"), "{problem}");
     assert_eq!(app.browser().log_in("operator", PASSWORD).await.status(), StatusCode::OK);
     app.clock.advance(1000);
@@ -91,7 +91,7 @@ async fn guesses_are_slowed_and_the_answer_says_for_how_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_cookie_is_for_this_host_and_no_script() {
+async fn session_cookie_is_host_only_and_http_only() {
     let cookie_of = async |app: &App, host: Option<&str>| {
         let request = app.browser().client.post(app.url("/rpc/login")).header("accept", "application/json");
         let request = request.header("content-type", "application/x-www-form-urlencoded");
@@ -105,7 +105,7 @@ async fn the_cookie_is_for_this_host_and_no_script() {
     let cookie = cookie_of(&plain, None).await;
     let name = format!("quorate-{}=", plain.address.port());
     assert!(cookie.starts_with(&name) && !cookie.contains("Secure"), "{cookie}");
-    let tls = App::with(|settings| {
+    let tls = App::with_settings(|settings| {
         settings.public_url = Some("https://quorate.example.net".parse().expect("url"));
         settings.trusted_proxy = vec!["127.0.0.1".parse().expect("address")];
     })
@@ -118,154 +118,168 @@ async fn the_cookie_is_for_this_host_and_no_script() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn login_takes_a_new_id_and_logout_ends_it() {
+async fn login_rotates_the_session_id_and_logout_ends_the_session() {
     let app = App::with_users().await;
     let browser = app.logged_in("admin").await;
     let first = browser.log_in("admin", PASSWORD).await;
-    let old = first.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("pair").to_owned();
-    let again = browser.log_in("admin", PASSWORD).await;
-    let new = again.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("pair").to_owned();
-    assert_ne!(old, new);
-    let with = async |cookie: &str| {
+    let old_cookie = first.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("pair").to_owned();
+    let second = browser.log_in("admin", PASSWORD).await;
+    let new_cookie = second.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("pair").to_owned();
+    assert_ne!(old_cookie, new_cookie);
+    let session_for = async |cookie: &str| {
         let request = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", cookie);
         request.send().await.expect("session").json::<Value>().await.expect("json")
     };
-    assert_eq!(with(&old).await, Value::Null, "the old id is dead");
-    assert_eq!(with(&new).await["name"], "admin");
-    let out = browser.form("logout", &[]).await;
-    assert_eq!(out.status(), StatusCode::OK);
-    assert_eq!(out.headers()["clear-site-data"], "\"storage\"", "what pages kept goes, too");
-    assert_eq!(with(&new).await, Value::Null, "logout ends it on the server");
+    assert_eq!(session_for(&old_cookie).await, Value::Null, "the old id is dead");
+    assert_eq!(session_for(&new_cookie).await["name"], "admin");
+    let logout = browser.form("logout", &[]).await;
+    assert_eq!(logout.status(), StatusCode::OK);
+    assert_eq!(logout.headers()["clear-site-data"], "\"storage\"", "what pages kept goes, too");
+    assert_eq!(session_for(&new_cookie).await, Value::Null, "logout ends it on the server");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_password_given_again_takes_a_new_id_and_open_streams_go_on() {
+async fn reauthentication_rotates_the_session_id_and_keeps_streams_open() {
     let app = App::with_users().await;
     let browser = app.browser();
-    let answer = browser.log_in("admin", PASSWORD).await;
-    let old = answer.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("pair").to_owned();
+    let response = browser.log_in("admin", PASSWORD).await;
+    let old_cookie =
+        response.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("pair").to_owned();
     let stream = browser.get("/events").header("accept", "text/event-stream").send().await;
     let mut stream = stream.expect("events");
     let listed: Value = browser.rpc("own_sessions", json!({})).await.json().await.expect("json");
-    let given = browser.rpc("reauthenticate", json!({"password": PASSWORD})).await;
-    let new = given.headers()["set-cookie"].to_str().expect("text").to_owned();
-    assert!(!new.starts_with(&old) && new.contains("HttpOnly") && new.contains("Path=/"), "{new}");
+    let reauthenticated = browser.rpc("reauthenticate", json!({"password": PASSWORD})).await;
+    let new_cookie = reauthenticated.headers()["set-cookie"].to_str().expect("text").to_owned();
+    assert!(
+        !new_cookie.starts_with(&old_cookie) && new_cookie.contains("HttpOnly") && new_cookie.contains("Path=/"),
+        "{new_cookie}"
+    );
     assert_eq!(browser.rpc("enrol", json!({})).await.status(), StatusCode::OK, "it counts in this browser");
-    let stolen = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", &old);
+    let stolen = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", &old_cookie);
     let stolen: Value = stolen.send().await.expect("session").json().await.expect("json");
     assert_eq!(stolen, Value::Null, "whoever had the old id is nobody");
-    let again: Value = browser.rpc("own_sessions", json!({})).await.json().await.expect("json");
-    assert_eq!((again[0]["id"].clone(), &again[0]["this"]), (listed[0]["id"].clone(), &json!(true)), "one session");
+    let listed_after: Value = browser.rpc("own_sessions", json!({})).await.json().await.expect("json");
+    assert_eq!(
+        (listed_after[0]["id"].clone(), &listed_after[0]["this"]),
+        (listed[0]["id"].clone(), &json!(true)),
+        "one session"
+    );
 
     // The stream was asked about by now, more than once; it ends with the session and not before.
-    let told = async |stream: &mut reqwest::Response, wanted: &str, most: u64| {
-        let mut seen = String::new();
+    let read_until = async |stream: &mut reqwest::Response, expected: &str, max_seconds: u64| {
+        let mut received = String::new();
         let read = async {
             while let Ok(Some(chunk)) = stream.chunk().await {
-                seen.push_str(&String::from_utf8_lossy(&chunk));
-                if seen.contains(wanted) {
+                received.push_str(&String::from_utf8_lossy(&chunk));
+                if received.contains(expected) {
                     return;
                 }
             }
         };
-        let _ = tokio::time::timeout(std::time::Duration::from_secs(most), read).await;
-        seen
+        let _ = tokio::time::timeout(std::time::Duration::from_secs(max_seconds), read).await;
+        received
     };
-    let seen = told(&mut stream, "event: goodbye", 5).await;
-    assert!(seen.contains("event: hello") && !seen.contains("event: goodbye"), "{seen}");
+    let received = read_until(&mut stream, "event: goodbye", 5).await;
+    assert!(received.contains("event: hello") && !received.contains("event: goodbye"), "{received}");
     assert_eq!(browser.form("logout", &[]).await.status(), StatusCode::OK);
-    assert!(told(&mut stream, "event: goodbye", 10).await.contains("event: goodbye"));
+    assert!(read_until(&mut stream, "event: goodbye", 10).await.contains("event: goodbye"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_to_the_old_id_does_not_take_the_new_one_from_the_browser() {
+async fn late_response_to_the_old_session_id_keeps_the_new_cookie() {
     let app = App::with_users().await;
     let browser = app.browser();
-    let answer = browser.log_in("admin", PASSWORD).await;
-    let old = answer.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("pair").to_owned();
+    let response = browser.log_in("admin", PASSWORD).await;
+    let old_cookie =
+        response.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("pair").to_owned();
     assert_eq!(browser.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(), StatusCode::OK);
     // Another request of this browser was sent before, and is answered only now.
-    let late = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", &old);
+    let late = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", &old_cookie);
     let late = late.send().await.expect("session");
     assert!(!late.headers().contains_key("set-cookie"), "{:?}", late.headers());
 
-    let out = browser.form("logout", &[]).await;
-    let gone = out.headers()["set-cookie"].to_str().expect("text");
-    let name = old.split('=').next().expect("a name");
-    assert!(gone.starts_with(&format!("{name}=;")), "whoever logs out gives it back: {gone}");
-    assert!(gone.contains("Max-Age=0") && gone.contains("HttpOnly") && gone.contains("Path=/"), "{gone}");
+    let logout = browser.form("logout", &[]).await;
+    let cleared_cookie = logout.headers()["set-cookie"].to_str().expect("text");
+    let name = old_cookie.split('=').next().expect("a name");
+    assert!(cleared_cookie.starts_with(&format!("{name}=;")), "whoever logs out gives it back: {cleared_cookie}");
+    assert!(
+        cleared_cookie.contains("Max-Age=0")
+            && cleared_cookie.contains("HttpOnly")
+            && cleared_cookie.contains("Path=/"),
+        "{cleared_cookie}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_provider_that_says_nothing_keeps_no_password_waiting() {
+async fn unresponsive_oidc_provider_does_not_block_password_login() {
     let app = App::with_users().await;
-    let silent = TcpListener::bind("127.0.0.1:0").await.expect("port");
-    let issuer = format!("http://{}", silent.local_addr().expect("address"));
-    keep(&app, settings(&issuer), CLIENT_SECRET).await;
-    let (by_provider, by_password) = (app.browser(), app.browser());
+    let silent_listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
+    let issuer = format!("http://{}", silent_listener.local_addr().expect("address"));
+    save_oidc_settings(&app, oidc_settings(&issuer), CLIENT_SECRET).await;
+    let (sso_browser, password_browser) = (app.browser(), app.browser());
     let log_in = async {
-        let _asked = silent.accept().await.expect("the provider is asked");
-        by_password.log_in("admin", PASSWORD).await.status()
+        let _connection = silent_listener.accept().await.expect("the provider is asked");
+        password_browser.log_in("admin", PASSWORD).await.status()
     };
     tokio::select! {
         status = log_in => assert_eq!(status, StatusCode::OK),
-        given_up = by_provider.page("/login/oidc") => panic!("the password waited until then: {}", given_up.status()),
+        sso_response = sso_browser.page("/login/oidc") => panic!("the password waited until then: {}", sso_response.status()),
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_that_is_ended_does_not_come_back_by_the_password() {
+async fn ended_session_cannot_be_reauthenticated() {
     let app = App::with_users().await;
     let (browser, other) = (app.logged_in("operator").await, app.logged_in("operator").await);
     assert_eq!(other.rpc("end_own_session", json!({"id": null})).await.status(), StatusCode::OK);
-    let given = browser.rpc("reauthenticate", json!({"password": PASSWORD})).await;
-    assert_eq!(given.status(), StatusCode::UNAUTHORIZED);
-    assert!(browser.who().await.is_none() && other.who().await.is_some());
+    let reauthenticated = browser.rpc("reauthenticate", json!({"password": PASSWORD})).await;
+    assert_eq!(reauthenticated.status(), StatusCode::UNAUTHORIZED);
+    assert!(browser.user_name().await.is_none() && other.user_name().await.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sessions_end_when_idle_and_after_twelve_hours_whatever_happens() {
+async fn sessions_end_when_idle_or_after_twelve_hours() {
     let app = App::with_users().await;
     let idle = app.logged_in("admin").await;
     app.clock.advance(29 * 60 * 1000);
-    assert!(idle.who().await.is_some());
+    assert!(idle.user_name().await.is_some());
     app.clock.advance(29 * 60 * 1000);
-    assert!(idle.who().await.is_some(), "a request counts");
+    assert!(idle.user_name().await.is_some(), "a request counts");
     app.clock.advance(29 * 60 * 1000);
     assert_eq!(idle.rpc("list_clusters", json!({"filter": "", "page": 1})).await.status(), StatusCode::OK);
     app.clock.advance(60 * 1000 + 1);
-    assert!(idle.who().await.is_none(), "the reload of an open page does not count");
+    assert!(idle.user_name().await.is_none(), "the reload of an open page does not count");
     let busy = app.logged_in("admin").await;
     for _ in 0..(12 * 60 / 20 - 1) {
         app.clock.advance(20 * 60 * 1000);
-        assert!(busy.who().await.is_some());
+        assert!(busy.user_name().await.is_some());
     }
     app.clock.advance(20 * 60 * 1000);
-    assert!(busy.who().await.is_none());
+    assert!(busy.user_name().await.is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sessions_end_with_the_password_the_role_and_the_account() {
+async fn sessions_end_on_a_password_or_role_change_or_a_disabled_account() {
     let app = App::with_users().await;
     let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    let (one, two) = (app.logged_in("operator").await, app.logged_in("operator").await);
+    let (first, second) = (app.logged_in("operator").await, app.logged_in("operator").await);
     let change = json!({"current": PASSWORD, "new": "river glass mint oak"});
-    assert_eq!(one.rpc("change_password", change).await.status(), StatusCode::OK);
-    assert!(two.who().await.is_none(), "a new password ends the other sessions");
+    assert_eq!(first.rpc("change_password", change).await.status(), StatusCode::OK);
+    assert!(second.user_name().await.is_none(), "a new password ends the other sessions");
     assert_eq!(app.browser().log_in("operator", PASSWORD).await.status(), StatusCode::UNAUTHORIZED);
     let browser = app.browser();
     assert_eq!(browser.log_in("operator", "river glass mint oak").await.status(), StatusCode::OK);
     let operator = app.user_id("operator").await;
     app.console.auth.set_role(&permit, &operator, Role::Viewer).await.expect("role");
-    assert!(browser.who().await.is_none(), "another role ends sessions");
+    assert!(browser.user_name().await.is_none(), "another role ends sessions");
     assert_eq!(browser.log_in("operator", "river glass mint oak").await.status(), StatusCode::OK);
     app.console.auth.set_disabled(&permit, &operator, true).await.expect("disabled");
-    assert!(browser.who().await.is_none(), "disabling ends sessions");
+    assert!(browser.user_name().await.is_none(), "disabling ends sessions");
     assert_eq!(browser.log_in("operator", "river glass mint oak").await.status(), StatusCode::UNAUTHORIZED);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_admin_cannot_be_taken_away() {
+async fn last_admin_cannot_be_demoted_or_disabled() {
     let app = App::with_users().await;
     let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
     let admin = app.user_id("admin").await;
@@ -285,25 +299,31 @@ async fn an_invited_user_chooses_a_password_once() {
     let fields = [("code", code.as_str()), ("password", "river glass mint oak")];
     let browser = app.browser();
     assert_eq!(browser.form("invite", &fields).await.status(), StatusCode::OK);
-    assert_eq!(browser.who().await.as_deref(), Some("nora"));
+    assert_eq!(browser.user_name().await.as_deref(), Some("nora"));
     assert_eq!(app.browser().form("invite", &fields).await.status(), StatusCode::UNPROCESSABLE_ENTITY);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_password_given_again_counts_for_five_minutes() {
+async fn reauthentication_is_valid_for_five_minutes() {
     let app = App::with_users().await;
-    let entered = app.console.auth.login("admin", SecretString::from(PASSWORD), "", None).await.expect("login");
-    let Entered::In(who) = entered else { panic!("no second factor") };
+    let login = app.console.auth.login("admin", SecretString::from(PASSWORD), "", None).await.expect("login");
+    let LoginOutcome::Complete(identity) = login else { panic!("no second factor") };
     let actor = |until| async move { until };
-    let fresh =
-        app.console.auth.actor_for_session(&who.user, who.auth_epoch, None, "").await.expect("read").expect("actor");
+    let fresh = app
+        .console
+        .auth
+        .actor_for_session(&identity.user, identity.auth_epoch, None, "")
+        .await
+        .expect("read")
+        .expect("actor");
     assert!(app.console.auth.check_dangerous(&fresh, "x").await.is_err());
     assert!(app.console.auth.reauthenticate(&fresh, SecretString::from("wrong password 1"), None).await.is_err());
     let until = app.console.auth.reauthenticate(&fresh, SecretString::from(PASSWORD), None).await.expect("until");
     let until = actor(until).await;
-    let proven = app.console.auth.actor_for_session(&who.user, who.auth_epoch, Some(until), "").await.expect("read");
-    let proven = proven.expect("actor");
-    assert!(app.console.auth.check_dangerous(&proven, "x").await.is_ok());
+    let reauthenticated =
+        app.console.auth.actor_for_session(&identity.user, identity.auth_epoch, Some(until), "").await.expect("read");
+    let reauthenticated = reauthenticated.expect("actor");
+    assert!(app.console.auth.check_dangerous(&reauthenticated, "x").await.is_ok());
     app.clock.advance(5 * 60 * 1000);
-    assert!(app.console.auth.check_dangerous(&proven, "x").await.is_err());
+    assert!(app.console.auth.check_dangerous(&reauthenticated, "x").await.is_err());
 }

@@ -13,7 +13,7 @@ use quorate_domain::{
 use quorate_store::{MasterKey, Store};
 use quorate_testkit::{
     app::{App as Process, text},
-    etcd::PATIENCE,
+    etcd::SETTLE_TIMEOUT,
     until::until,
 };
 use reqwest::{Method, StatusCode};
@@ -33,13 +33,13 @@ const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
 const CHANNELS: &str = "/notification-channels";
 
 /// A webhook on loopback that records the requests it accepts.
-pub(crate) struct Receiver {
+pub(crate) struct WebhookReceiver {
     pub(crate) url: String,
     failing: Arc<AtomicBool>,
     accepted: Arc<Mutex<Vec<(HeaderMap, String)>>>,
 }
 
-impl Receiver {
+impl WebhookReceiver {
     pub(crate) async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
         let url = format!("http://{}/marker-path", listener.local_addr().expect("address"));
@@ -94,13 +94,13 @@ async fn quorate(data_dir: &Path, args: &[&str]) {
     assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-fn assert_no_secret(place: &str, bytes: &[u8]) {
-    assert!(!String::from_utf8_lossy(bytes).contains("marker-"), "{place} contains a secret");
+fn assert_no_secret(source: &str, bytes: &[u8]) {
+    assert!(!String::from_utf8_lossy(bytes).contains("marker-"), "{source} contains a secret");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pending_notifications_and_secrets_survive_a_crash_a_key_rotation_and_a_restore() {
-    let (dir, receiver) = (tempfile::tempdir().unwrap(), Receiver::start().await);
+async fn notification_queue_survives_a_crash_key_rotation_and_restore() {
+    let (dir, receiver) = (tempfile::tempdir().unwrap(), WebhookReceiver::start().await);
     let data = dir.path().join("data");
     let mut app = Process::start(BINARY, &data, &[]).await;
     receiver.failing.store(true, Ordering::SeqCst);
@@ -111,7 +111,7 @@ async fn pending_notifications_and_secrets_survive_a_crash_a_key_rotation_and_a_
     let firing = alert(1, Severity::Critical, "env=prod");
     let resolved = Alert { resolved_at: Some(Timestamp(2000)), ..firing.clone() };
     enqueue(&data, &[firing, resolved], quorate_core::clock::SystemClock.now()).await;
-    until(PATIENCE, "the failure is shown", async || {
+    until(SETTLE_TIMEOUT, "the failure is shown", async || {
         let channel = &app.get(CHANNELS).await[0];
         channel["last_error"] == "The webhook returned HTTP 503" && channel["pending"] == 2
     })
@@ -126,7 +126,7 @@ async fn pending_notifications_and_secrets_survive_a_crash_a_key_rotation_and_a_
     quorate(&data, &["restore", "--from", &backup, "--key", &key]).await;
     receiver.failing.store(false, Ordering::SeqCst);
     app.launch().await;
-    until(PATIENCE, "the queue is empty", async || app.get(CHANNELS).await[0]["pending"] == 0).await;
+    until(SETTLE_TIMEOUT, "the queue is empty", async || app.get(CHANNELS).await[0]["pending"] == 0).await;
 
     assert_eq!(receiver.ids(), ["1-critical", "1-resolved"]);
     let first = &receiver.bodies()[0];
@@ -147,15 +147,16 @@ async fn pending_notifications_and_secrets_survive_a_crash_a_key_rotation_and_a_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_channel_gets_the_alerts_that_match_its_filters_while_another_one_hangs() {
+async fn channels_receive_their_matching_alerts_while_another_hangs() {
     let app = App::with_users().await;
     let token = app.token(Role::Admin, false).await;
     // The kernel accepts connections, and nothing ever responds.
-    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (all, prod, chat) = (Receiver::start().await, Receiver::start().await, Receiver::start().await);
+    let silent_listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (unfiltered, prod, chat) =
+        (WebhookReceiver::start().await, WebhookReceiver::start().await, WebhookReceiver::start().await);
     for request in [
-        json!({"name": "a hanging one", "kind": "webhook", "url": format!("http://{}", silent.local_addr().unwrap())}),
-        json!({"name": "all", "kind": "webhook", "url": all.url}),
+        json!({"name": "a hanging one", "kind": "webhook", "url": format!("http://{}", silent_listener.local_addr().unwrap())}),
+        json!({"name": "all", "kind": "webhook", "url": unfiltered.url}),
         json!({"name": "chat", "kind": "slack", "url": chat.url, "min_severity": "critical"}),
         json!({"name": "prod", "kind": "webhook", "url": prod.url, "labels": ["env=prod"]}),
     ] {
@@ -168,12 +169,12 @@ async fn each_channel_gets_the_alerts_that_match_its_filters_while_another_one_h
         alert(3, Severity::Critical, "env=prod"),
     ];
     enqueue(&app.data_dir(), &alerts, app.clock.now()).await;
-    until(PATIENCE, "only the hanging channel has pending notifications", async || {
+    until(SETTLE_TIMEOUT, "only the hanging channel has pending notifications", async || {
         let (_, channels) = app.api(&token, Method::GET, CHANNELS, Value::Null).await;
         channels.as_array().unwrap().iter().map(|channel| channel["pending"].as_u64().unwrap()).eq([3, 0, 0, 0])
     })
     .await;
-    assert_eq!(all.ids(), ["1-warning", "2-critical", "3-critical"]);
+    assert_eq!(unfiltered.ids(), ["1-warning", "2-critical", "3-critical"]);
     assert_eq!(prod.ids(), ["1-warning", "3-critical"]);
     let messages: Vec<String> = chat.bodies().iter().map(|body| text(&body["text"])).collect();
     assert!(messages.len() == 1 && messages[0].matches("[CRITICAL]").count() == 2, "{messages:?}");
@@ -185,7 +186,7 @@ async fn an_edit_redirects_the_queue_and_notifications_expire_after_a_day() {
     let app = App::with_users().await;
     let token = app.token(Role::Admin, false).await;
     let api = async |method, path: &str, body| app.api(&token, method, path, body).await;
-    let (broken, working) = (Receiver::start().await, Receiver::start().await);
+    let (broken, working) = (WebhookReceiver::start().await, WebhookReceiver::start().await);
     broken.failing.store(true, Ordering::SeqCst);
     let request = |url: &str| json!({"name": "ops", "kind": "webhook", "url": url});
     let (_, channel) = api(Method::POST, CHANNELS, request(&broken.url)).await;
@@ -199,9 +200,9 @@ async fn an_edit_redirects_the_queue_and_notifications_expire_after_a_day() {
     enqueue(&app.data_dir(), &[alert(1, Severity::Warning, "a=b")], hours_ago(25)).await;
     enqueue(&app.data_dir(), &[alert(2, Severity::Warning, "a=b")], hours_ago(23)).await;
     let pending = async || api(Method::GET, CHANNELS, Value::Null).await.1[0]["pending"].clone();
-    until(PATIENCE, "the older notification expires", async || pending().await == 1).await;
+    until(SETTLE_TIMEOUT, "the older notification expires", async || pending().await == 1).await;
     assert_eq!(api(Method::PUT, &path, request(&working.url)).await.0, StatusCode::OK);
-    until(PATIENCE, "the queue is empty", async || pending().await == 0).await;
+    until(SETTLE_TIMEOUT, "the queue is empty", async || pending().await == 0).await;
     assert_eq!(working.ids(), ["2-warning"]);
 
     assert_eq!(api(Method::POST, &format!("{path}/test"), Value::Null).await.0, StatusCode::NO_CONTENT);

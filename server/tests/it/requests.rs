@@ -1,11 +1,11 @@
 //! What every request passes: host names, other sites, headers, assets, sizes.
 
 use crate::support::App;
-use quorate_domain::{ClusterId, Role, keys::MERGE_MAX};
+use quorate_domain::{ClusterId, Role, keys::MAX_MERGE_BYTES};
 use reqwest::{Client, Method, Response, StatusCode, redirect::Policy};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_own_names_are_answered() {
+async fn requests_for_unknown_host_names_are_rejected() {
     let app = App::with_users().await;
     let status = async |host: &str, path: &str| {
         Client::new().get(app.url(path)).header("host", host).send().await.expect(host).status()
@@ -18,43 +18,43 @@ async fn only_own_names_are_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_sites_cannot_make_a_browser_act() {
+async fn cross_site_requests_are_rejected() {
     let app = App::with_users().await;
-    let here = format!("http://{}", app.address);
-    let evil = "https://evil.example";
+    let own_origin = format!("http://{}", app.address);
+    let foreign_origin = "https://evil.example";
     let cases: [(&str, Option<&str>, Option<&str>, bool); 9] = [
-        ("own page", Some("same-origin"), Some(&here), true),
-        ("own page without Sec-Fetch-Site", None, Some(&here), true),
+        ("own page", Some("same-origin"), Some(&own_origin), true),
+        ("own page without Sec-Fetch-Site", None, Some(&own_origin), true),
         ("a program", None, None, true),
-        ("another site", Some("cross-site"), Some(evil), false),
+        ("another site", Some("cross-site"), Some(foreign_origin), false),
         ("another site without Origin", Some("cross-site"), None, false),
-        ("another site in an old browser", None, Some(evil), false),
+        ("another site in an old browser", None, Some(foreign_origin), false),
         ("a sibling host", Some("same-site"), Some("http://other.localhost"), false),
         ("a sandboxed frame", None, Some("null"), false),
-        ("two that disagree", Some("same-origin"), Some(evil), false),
+        ("two that disagree", Some("same-origin"), Some(foreign_origin), false),
     ];
     let browser = app.logged_in("admin").await;
-    for (what, site, origin, passes) in cases {
+    for (case, fetch_site, origin, allowed) in cases {
         for (method, path) in [(Method::POST, "/rpc/hosts"), (Method::GET, "/rpc/hosts"), (Method::GET, "/events")] {
             let mut request =
                 browser.client.request(method.clone(), app.url(path)).header("accept", "application/json");
             if method == Method::POST {
                 request = request.json(&serde_json::json!({}));
             }
-            if let Some(site) = site {
-                request = request.header("sec-fetch-site", site);
+            if let Some(fetch_site) = fetch_site {
+                request = request.header("sec-fetch-site", fetch_site);
             }
             if let Some(origin) = origin {
                 request = request.header("origin", origin);
             }
-            let status = request.send().await.expect(what).status();
-            assert_eq!(status != StatusCode::FORBIDDEN, passes, "{what}: {method} {path} {status}");
+            let status = request.send().await.expect(case).status();
+            assert_eq!(status != StatusCode::FORBIDDEN, allowed, "{case}: {method} {path} {status}");
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_answer_carries_its_headers_and_a_fresh_nonce() {
+async fn every_response_has_security_headers_and_a_fresh_nonce() {
     let app = App::with_users().await;
     let mut nonces = std::collections::HashSet::new();
     for path in ["/login", "/login", "/rpc/nothing", "/api/v1/hosts", "/nowhere", "/healthz"] {
@@ -86,7 +86,7 @@ async fn every_answer_carries_its_headers_and_a_fresh_nonce() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_names_the_nonce_of_its_header() {
+async fn page_uses_the_nonce_from_its_csp_header() {
     let app = App::with_users().await;
     let response = app.browser().page("/login").await;
     assert_eq!(response.status(), StatusCode::OK);
@@ -98,8 +98,8 @@ async fn a_page_names_the_nonce_of_its_header() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn over_tls_browsers_are_told_to_stay_there() {
-    let app = App::with(|settings| {
+async fn hsts_header_is_sent_when_the_public_url_is_https() {
+    let app = App::with_settings(|settings| {
         settings.public_url = Some("https://quorate.example.net".parse().expect("url"));
         settings.trusted_proxy = vec!["127.0.0.1".parse().expect("address")];
     })
@@ -109,11 +109,11 @@ async fn over_tls_browsers_are_told_to_stay_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn server_functions_are_closed_to_strangers_and_large_bodies_refused() {
+async fn rejects_unauthenticated_rpc_calls_and_oversized_bodies() {
     let app = App::with_users().await;
-    let stranger = app.browser();
+    let anonymous = app.browser();
     for name in ["hosts", "users", "fleet", "start", "no_such_function"] {
-        assert_eq!(stranger.rpc(name, serde_json::json!({})).await.status(), StatusCode::UNAUTHORIZED, "{name}");
+        assert_eq!(anonymous.rpc(name, serde_json::json!({})).await.status(), StatusCode::UNAUTHORIZED, "{name}");
     }
     let token = app.token(Role::Admin, false).await;
     let large = Client::new().post(app.url("/api/v1/hosts")).bearer_auth(token).body(vec![b'x'; 2 << 20]);
@@ -122,30 +122,30 @@ async fn server_functions_are_closed_to_strangers_and_large_bodies_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_changes_of_the_largest_value_are_merged_for_whoever_reads_values() {
+async fn merge_accepts_the_maximum_size_and_requires_read_access() {
     let app = App::with_users().await;
-    let merge = async |name: &str, mine: &str| {
-        let query = serde_json::json!({"base": "", "mine": mine, "theirs": "x".repeat(MERGE_MAX)});
+    let merge = async |name: &str, edited: &str| {
+        let query = serde_json::json!({"base": "", "mine": edited, "theirs": "x".repeat(MAX_MERGE_BYTES)});
         let body = serde_json::json!({"cluster": ClusterId::from_random([1; 10]), "query": query});
         app.logged_in(name).await.rpc("merge_values", body).await
     };
-    let merged = merge("operator", &"y".repeat(MERGE_MAX)).await;
+    let merged = merge("operator", &"y".repeat(MAX_MERGE_BYTES)).await;
     assert_eq!(merged.status(), StatusCode::OK);
     let merged: serde_json::Value = merged.json().await.expect("json");
     assert_eq!(merged["conflicts"], 1);
-    let longer = "y".repeat(MERGE_MAX + 1);
+    let longer = "y".repeat(MAX_MERGE_BYTES + 1);
     assert_eq!(merge("operator", &longer).await.status(), StatusCode::UNPROCESSABLE_ENTITY);
     assert_eq!(merge("viewer", "y").await.status(), StatusCode::FORBIDDEN);
     let id = ClusterId::from_random([1; 10]);
-    let asked = Client::new().post(app.url(&format!("/api/v1/clusters/{id}/keys/merge")));
-    let query = serde_json::json!({"base": "a\nb\n", "mine": "A\nb\n", "theirs": "x".repeat(MERGE_MAX)});
-    let asked = asked.bearer_auth(app.token(Role::Operator, false).await).json(&query);
-    assert_eq!(asked.send().await.expect("an answer").status(), StatusCode::OK);
+    let request = Client::new().post(app.url(&format!("/api/v1/clusters/{id}/keys/merge")));
+    let query = serde_json::json!({"base": "a\nb\n", "mine": "A\nb\n", "theirs": "x".repeat(MAX_MERGE_BYTES)});
+    let request = request.bearer_auth(app.token(Role::Operator, false).await).json(&query);
+    assert_eq!(request.send().await.expect("an answer").status(), StatusCode::OK);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_says_a_word_and_metrics_take_a_token_through_a_proxy() {
-    let app = App::with(|settings| settings.trusted_proxy = vec!["127.0.0.1".parse().expect("address")]).await;
+async fn health_is_public_and_proxied_metrics_require_a_token() {
+    let app = App::with_settings(|settings| settings.trusted_proxy = vec!["127.0.0.1".parse().expect("address")]).await;
     app.add_user("viewer", Role::Viewer).await;
     let client = Client::builder().redirect(Policy::none()).build().expect("client");
     for path in ["/healthz", "/readyz"] {
@@ -156,14 +156,14 @@ async fn health_says_a_word_and_metrics_take_a_token_through_a_proxy() {
     let local = metrics().send().await.expect("metrics");
     assert_eq!(local.status(), StatusCode::OK);
     assert!(local.text().await.expect("text").contains("quorate_http_requests_total"));
-    let far = || metrics().header("x-forwarded-for", "192.0.2.7");
-    assert_eq!(far().send().await.expect("metrics").status(), StatusCode::UNAUTHORIZED);
+    let proxied = || metrics().header("x-forwarded-for", "192.0.2.7");
+    assert_eq!(proxied().send().await.expect("metrics").status(), StatusCode::UNAUTHORIZED);
     let token = app.token(Role::Viewer, false).await;
-    assert_eq!(far().bearer_auth(token).send().await.expect("metrics").status(), StatusCode::OK);
+    assert_eq!(proxied().bearer_auth(token).send().await.expect("metrics").status(), StatusCode::OK);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn assets_are_asked_for_again_each_time_and_sent_once_for_each_encoding() {
+async fn assets_are_revalidated_with_one_etag_per_encoding() {
     let app = App::start().await;
     let get = async |path: &str, headers: &[(&str, &str)]| {
         let request = headers.iter().fold(Client::new().get(app.url(path)), |r, (name, value)| r.header(*name, *value));
@@ -173,7 +173,7 @@ async fn assets_are_asked_for_again_each_time_and_sent_once_for_each_encoding() 
         |response: &Response, name: &str| response.headers().get(name).map(|v| v.to_str().expect("text").to_owned());
     // It comes from `public/`, so it is there as soon as the site was built (`make build`, `make test`).
     let icon = "/favicon.svg";
-    let mut seen: Vec<String> = Vec::new();
+    let mut seen_tags: Vec<String> = Vec::new();
     for encoding in [None, Some("gzip"), Some("br")] {
         let accept = encoding.unwrap_or("br;q=0, identity");
         let response = get(icon, &[("accept-encoding", accept)]).await;
@@ -187,19 +187,23 @@ async fn assets_are_asked_for_again_each_time_and_sent_once_for_each_encoding() 
         let body = response.bytes().await.expect("body");
         assert_eq!(body.starts_with(b"<svg"), encoding.is_none(), "{accept}");
 
-        let known = get(icon, &[("accept-encoding", accept), ("if-none-match", &tag)]).await;
-        assert_eq!(known.status(), StatusCode::NOT_MODIFIED, "{accept}");
-        assert_eq!(header(&known, "etag").as_deref(), Some(tag.as_str()));
-        assert!(known.bytes().await.expect("body").is_empty());
+        let revalidated = get(icon, &[("accept-encoding", accept), ("if-none-match", &tag)]).await;
+        assert_eq!(revalidated.status(), StatusCode::NOT_MODIFIED, "{accept}");
+        assert_eq!(header(&revalidated, "etag").as_deref(), Some(tag.as_str()));
+        assert!(revalidated.bytes().await.expect("body").is_empty());
         // What a browser has in another encoding is another thing.
-        for other in &seen {
-            let answer = get(icon, &[("accept-encoding", accept), ("if-none-match", other)]).await;
-            assert_eq!(answer.status(), StatusCode::OK, "{accept}");
+        for other_tag in &seen_tags {
+            let response = get(icon, &[("accept-encoding", accept), ("if-none-match", other_tag)]).await;
+            assert_eq!(response.status(), StatusCode::OK, "{accept}");
         }
-        seen.push(tag);
+        seen_tags.push(tag);
     }
-    let twin = get("/favicon.svg.br", &[]).await;
-    assert_ne!(header(&twin, "content-type").as_deref(), Some("image/svg+xml"), "twins have no address of their own");
+    let precompressed = get("/favicon.svg.br", &[]).await;
+    assert_ne!(
+        header(&precompressed, "content-type").as_deref(),
+        Some("image/svg+xml"),
+        "twins have no address of their own"
+    );
     let posted = Client::new().post(app.url(icon)).send().await.expect("answer");
     assert_eq!(posted.status(), StatusCode::METHOD_NOT_ALLOWED);
 }

@@ -5,31 +5,31 @@ use quorate_domain::Role;
 use quorate_testkit::{
     app::text,
     pki::Pki,
-    s3::{BUCKET, ID, Requirements, SECRET, Server},
+    s3::{ACCESS_KEY_ID, BUCKET, Requirements, SECRET_ACCESS_KEY, Server},
 };
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-struct Api {
+struct ApiClient {
     app: App,
     token: String,
 }
 
-impl Api {
-    async fn permitting(buckets: &[String]) -> Self {
-        let app = App::with(|settings| settings.aws_credential_buckets = buckets.to_vec()).await;
+impl ApiClient {
+    async fn with_allowed_buckets(buckets: &[String]) -> Self {
+        let app = App::with_settings(|settings| settings.aws_credential_buckets = buckets.to_vec()).await;
         app.add_user("admin", Role::Admin).await;
         Self { token: app.token(Role::Admin, true).await, app }
     }
 
-    async fn succeeds(&self, method: Method, path: &str, body: &Value) -> Value {
+    async fn call_ok(&self, method: Method, path: &str, body: &Value) -> Value {
         let (status, response) = self.app.api(&self.token, method, path, body.clone()).await;
         assert!(status.is_success(), "{status} {response}");
         response
     }
 
     /// The message with which creating the storage fails at `field`.
-    async fn refused(&self, body: &Value, field: &str) -> String {
+    async fn creation_error(&self, body: &Value, field: &str) -> String {
         let (status, problem) = self.app.api(&self.token, Method::POST, "/vaults", body.clone()).await;
         let expected = (StatusCode::UNPROCESSABLE_ENTITY, &json!(field));
         assert_eq!((status, &problem["fields"][0]["field"]), expected, "{problem}");
@@ -38,56 +38,56 @@ impl Api {
 
     /// Creates the storage, checks that its stored settings work, and returns its path.
     async fn create(&self, body: &Value) -> String {
-        let path = format!("/vaults/{}", text(&self.succeeds(Method::POST, "/vaults", body).await["id"]));
-        assert_eq!(self.succeeds(Method::POST, &format!("{path}/try"), &json!({})).await["problem"], "");
+        let path = format!("/vaults/{}", text(&self.call_ok(Method::POST, "/vaults", body).await["id"]));
+        assert_eq!(self.call_ok(Method::POST, &format!("{path}/try"), &json!({})).await["problem"], "");
         path
     }
 }
 
-fn storage(scheme: &str, server: &Server) -> Value {
+fn storage_body(scheme: &str, server: &Server) -> Value {
     let endpoint = format!("{scheme}://{}", server.address);
-    let place = json!({"kind": "s3", "endpoint": endpoint, "bucket": BUCKET, "access_key_id": ID});
-    json!({"name": "remote", "place": place, "secret_access_key": SECRET})
+    let location = json!({"kind": "s3", "endpoint": endpoint, "bucket": BUCKET, "access_key_id": ACCESS_KEY_ID});
+    json!({"name": "remote", "place": location, "secret_access_key": SECRET_ACCESS_KEY})
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_token_is_stored_with_its_key_and_never_returned() {
     const TOKEN: &str = "temporary-token";
     let server = Server::requiring(Requirements { session_token: Some(TOKEN), ..Requirements::default() }).await;
-    let (api, mut body) = (Api::permitting(&[]).await, storage("http", &server));
-    assert!(api.refused(&body, "session_token").await.contains("InvalidToken"));
+    let (api, mut body) = (ApiClient::with_allowed_buckets(&[]).await, storage_body("http", &server));
+    assert!(api.creation_error(&body, "session_token").await.contains("InvalidToken"));
     body["session_token"] = json!("two\u{1}parts");
-    assert!(api.refused(&body, "session_token").await.contains("invalid character"));
+    assert!(api.creation_error(&body, "session_token").await.contains("invalid character"));
     body["session_token"] = json!(format!("{TOKEN}\n"));
     let path = api.create(&body).await;
 
-    let renamed = api.succeeds(Method::PUT, &path, &json!({"name": "renamed", "place": body["place"]})).await;
-    let visible = format!("{renamed} {:?}", api.app.audit().await);
-    assert!(!visible.contains(TOKEN) && !visible.contains(SECRET), "{visible}");
-    let (_, problem) = api.app.api(&api.token, Method::PUT, &path, storage("http", &server)).await;
+    let renamed = api.call_ok(Method::PUT, &path, &json!({"name": "renamed", "place": body["place"]})).await;
+    let visible = format!("{renamed} {:?}", api.app.audit_log().await);
+    assert!(!visible.contains(TOKEN) && !visible.contains(SECRET_ACCESS_KEY), "{visible}");
+    let (_, problem) = api.app.api(&api.token, Method::PUT, &path, storage_body("http", &server)).await;
     assert_eq!(problem["fields"][0]["field"], "session_token", "a new key drops the old token: {problem}");
     body["secret_access_key"] = Value::Null;
-    assert!(api.refused(&body, "session_token").await.contains("Enter the secret access key"));
+    assert!(api.creation_error(&body, "session_token").await.contains("Enter the secret access key"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_endpoint_with_a_private_ca_is_trusted_only_with_its_certificate() {
-    let (pki, other) = (Pki::new("storage CA"), Pki::new("other CA").ca_pem());
+    let (pki, other_ca) = (Pki::new("storage CA"), Pki::new("other CA").ca_pem());
     let tls = Some(pki.member(&["127.0.0.1"]));
     let server = Server::requiring(Requirements { tls, ..Requirements::default() }).await;
-    let (api, mut body) = (Api::permitting(&[]).await, storage("https", &server));
+    let (api, mut body) = (ApiClient::with_allowed_buckets(&[]).await, storage_body("https", &server));
     for (pem, expected) in [
         ("", "unknown CA"),
-        (&other, "unknown CA"),
+        (&other_ca, "unknown CA"),
         ("/etc/ssl/ca.pem", "Invalid CA certificate"),
         ("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----", "Invalid CA certificate"),
         (&pki.client("key").key, "Remove the private key"),
     ] {
         body["place"]["ca_certificate"] = json!(pem);
-        let message = api.refused(&body, "ca_certificate").await;
+        let message = api.creation_error(&body, "ca_certificate").await;
         assert!(message.contains(expected), "{message}");
     }
-    let indented_bundle = format!("\u{feff}{other}# comment\n{}", pki.ca_pem()).replace('\n', "\r\n  ");
+    let indented_bundle = format!("\u{feff}{other_ca}# comment\n{}", pki.ca_pem()).replace('\n', "\r\n  ");
     body["place"]["ca_certificate"] = json!(indented_bundle);
     api.create(&body).await;
 }
@@ -95,8 +95,8 @@ async fn an_endpoint_with_a_private_ca_is_trusted_only_with_its_certificate() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bucket_with_object_lock_accepts_uploads_with_checksums() {
     let server = Server::requiring(Requirements { object_lock: true, ..Requirements::default() }).await;
-    let (api, mut body) = (Api::permitting(&[]).await, storage("http", &server));
-    assert!(api.refused(&body, "checksums").await.contains("requires upload checksums"));
+    let (api, mut body) = (ApiClient::with_allowed_buckets(&[]).await, storage_body("http", &server));
+    assert!(api.creation_error(&body, "checksums").await.contains("requires upload checksums"));
     body["place"]["checksums"] = json!(true);
     api.create(&body).await;
 }
@@ -104,16 +104,16 @@ async fn a_bucket_with_object_lock_accepts_uploads_with_checksums() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_credential_chain_needs_the_configuration_and_replaces_the_stored_key() {
     let server = Server::start().await;
-    let (endpoint, with_key) = (format!("http://{}", server.address), storage("http", &server));
-    let place = json!({"kind": "s3", "endpoint": endpoint, "bucket": BUCKET, "credentials": "aws_chain"});
-    let (body, entry) = (json!({"name": "remote", "place": place}), format!("{endpoint}/{BUCKET}"));
-    let message = Api::permitting(&[]).await.refused(&body, "credentials").await;
+    let (endpoint, with_key) = (format!("http://{}", server.address), storage_body("http", &server));
+    let location = json!({"kind": "s3", "endpoint": endpoint, "bucket": BUCKET, "credentials": "aws_chain"});
+    let (body, entry) = (json!({"name": "remote", "place": location}), format!("{endpoint}/{BUCKET}"));
+    let message = ApiClient::with_allowed_buckets(&[]).await.creation_error(&body, "credentials").await;
     assert!(message.contains(&format!("Add \"{entry}\" to aws_credential_buckets")), "{message}");
 
-    let api = Api::permitting(&[entry]).await;
+    let api = ApiClient::with_allowed_buckets(&[entry]).await;
     let path = api.create(&with_key).await;
-    assert_eq!(api.succeeds(Method::PUT, &path, &body).await["place"]["credentials"], "aws_chain");
-    assert!(api.app.audit().await.iter().any(|row| row.contains("with the AWS credential chain")));
+    assert_eq!(api.call_ok(Method::PUT, &path, &body).await["place"]["credentials"], "aws_chain");
+    assert!(api.app.audit_log().await.iter().any(|row| row.contains("with the AWS credential chain")));
     let without_secret = json!({"name": "remote", "place": with_key["place"]});
     let (_, problem) = api.app.api(&api.token, Method::PUT, &path, without_secret).await;
     assert_eq!(problem["fields"][0]["field"], "secret_access_key", "the stored key was deleted: {problem}");

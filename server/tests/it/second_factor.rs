@@ -4,7 +4,7 @@ use crate::support::{App, Browser, PASSWORD};
 use quorate_core::{actor::Actor, permit::act};
 use quorate_domain::{
     Role, Scope,
-    users::{LoginPolicy, RequiredFor},
+    users::{LoginPolicy, TwoFactorRequirement},
 };
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -13,15 +13,15 @@ use totp_rs::{Algorithm, Secret, TOTP};
 const STEP_MILLIS: i64 = 30_000;
 
 /// The code that an app with this key shows, so many steps from now.
-pub fn code(app: &App, key: &str, steps: i64) -> String {
+pub fn totp_code(app: &App, key: &str, steps: i64) -> String {
     let secret = Secret::Encoded(key.replace(' ', "")).to_bytes().expect("base32");
     let totp = TOTP::new(Algorithm::SHA1, 6, 0, 30, secret).expect("a key");
-    let at = (app.console.now().0 + steps * STEP_MILLIS) / 1000;
-    totp.generate(u64::try_from(at).expect("after 1970"))
+    let seconds = (app.console.now().0 + steps * STEP_MILLIS) / 1000;
+    totp.generate(u64::try_from(seconds).expect("after 1970"))
 }
 
-fn codes(answer: &Value) -> Vec<String> {
-    let codes = answer["codes"].as_array().expect("codes");
+fn recovery_codes(response: &Value) -> Vec<String> {
+    let codes = response["codes"].as_array().expect("codes");
     codes.iter().map(|code| code.as_str().expect("text").to_owned()).collect()
 }
 
@@ -30,46 +30,46 @@ async fn enrol<'a>(app: &'a App, name: &str) -> (String, Vec<String>, Browser<'a
     let browser = app.logged_in(name).await;
     assert_eq!(browser.rpc("enrol", json!({})).await.status(), StatusCode::FORBIDDEN, "the password comes first");
     assert_eq!(browser.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(), StatusCode::OK);
-    let made: Value = browser.rpc("enrol", json!({})).await.json().await.expect("json");
-    let key = made["key"].as_str().expect("a key").to_owned();
+    let enrollment: Value = browser.rpc("enrol", json!({})).await.json().await.expect("json");
+    let key = enrollment["key"].as_str().expect("a key").to_owned();
     let wrong = browser.rpc("confirm_enrolment", json!({"code": "000000"})).await;
     assert_eq!(wrong.status(), StatusCode::UNPROCESSABLE_ENTITY);
-    let confirmed = browser.rpc("confirm_enrolment", json!({"code": code(app, &key, 0)})).await;
+    let confirmed = browser.rpc("confirm_enrolment", json!({"code": totp_code(app, &key, 0)})).await;
     assert_eq!(confirmed.status(), StatusCode::OK);
-    let recovery = codes(&confirmed.json().await.expect("json"));
+    let recovery = recovery_codes(&confirmed.json().await.expect("json"));
     assert_eq!(recovery.len(), 10);
     (key, recovery, browser)
 }
 
 /// A browser that has given the right password and nothing else; `step` is what the console wants next.
-async fn halfway<'a>(app: &'a App, name: &str, step: &str) -> Browser<'a> {
+async fn pending_login<'a>(app: &'a App, name: &str, step: &str) -> Browser<'a> {
     let browser = app.browser();
-    let answer: Value = browser.log_in(name, PASSWORD).await.json().await.expect("json");
-    assert_eq!(answer, step);
+    let response: Value = browser.log_in(name, PASSWORD).await.json().await.expect("json");
+    assert_eq!(response, step);
     browser
 }
 
-async fn finish(browser: &Browser<'_>, code: &str) -> StatusCode {
+async fn finish_login(browser: &Browser<'_>, code: &str) -> StatusCode {
     browser.form("finish_login", &[("code", code), ("next", "/")]).await.status()
 }
 
-async fn require(app: &App, of: RequiredFor) {
+async fn require_second_factor(app: &App, required_for: TwoFactorRequirement) {
     let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    app.console.auth.set_login_policy(&permit, LoginPolicy { second_factor: of }).await.expect("set");
+    app.console.auth.set_login_policy(&permit, LoginPolicy { second_factor: required_for }).await.expect("set");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_password_alone_opens_nothing_and_each_code_is_good_once() {
+async fn password_alone_grants_nothing_and_totp_codes_are_single_use() {
     let app = App::with_users().await;
-    let (key, _, first) = enrol(&app, "operator").await;
-    assert!(first.who().await.is_some(), "whoever sets it up stays logged in");
-    let browser = halfway(&app, "operator", "code").await;
-    assert_eq!(browser.who().await, None);
+    let (key, _, enrolled_browser) = enrol(&app, "operator").await;
+    assert!(enrolled_browser.user_name().await.is_some(), "whoever sets it up stays logged in");
+    let browser = pending_login(&app, "operator", "code").await;
+    assert_eq!(browser.user_name().await, None);
     assert_eq!(browser.page("/login/code").await.status(), StatusCode::OK);
     for path in ["/", "/hosts", "/settings", "/login/enrol"] {
-        let to = browser.page(path).await;
-        let to = to.headers().get("location").expect(path).to_str().expect("text").to_owned();
-        assert!(to.starts_with("/login"), "{path} leads to {to}");
+        let redirect = browser.page(path).await;
+        let redirect = redirect.headers().get("location").expect(path).to_str().expect("text").to_owned();
+        assert!(redirect.starts_with("/login"), "{path} leads to {redirect}");
     }
     assert_eq!(browser.page("/events").await.status(), StatusCode::UNAUTHORIZED);
     for name in ["hosts", "fleet", "change_password", "enrol", "own_sessions", "reauthenticate", "tokens"] {
@@ -78,145 +78,158 @@ async fn a_password_alone_opens_nothing_and_each_code_is_good_once() {
     assert_eq!(browser.rpc("begin_enrolment", json!({})).await.status(), StatusCode::UNAUTHORIZED, "there is one");
 
     assert_eq!(
-        finish(&browser, &code(&app, &key, 0)).await,
+        finish_login(&browser, &totp_code(&app, &key, 0)).await,
         StatusCode::UNPROCESSABLE_ENTITY,
         "it confirmed the factor"
     );
     app.clock.advance(STEP_MILLIS);
-    let now = code(&app, &key, 0);
-    assert_eq!(finish(&browser, &now).await, StatusCode::OK);
-    assert_eq!(browser.who().await.as_deref(), Some("operator"));
-    let other = halfway(&app, "operator", "code").await;
-    assert_eq!(finish(&other, &now).await, StatusCode::UNPROCESSABLE_ENTITY, "replayed");
+    let current_code = totp_code(&app, &key, 0);
+    assert_eq!(finish_login(&browser, &current_code).await, StatusCode::OK);
+    assert_eq!(browser.user_name().await.as_deref(), Some("operator"));
+    let other = pending_login(&app, "operator", "code").await;
+    assert_eq!(finish_login(&other, &current_code).await, StatusCode::UNPROCESSABLE_ENTITY, "replayed");
     assert_eq!(
-        finish(&other, &code(&app, &key, -1)).await,
+        finish_login(&other, &totp_code(&app, &key, -1)).await,
         StatusCode::UNPROCESSABLE_ENTITY,
         "older than the last one"
     );
-    assert_eq!(finish(&other, &code(&app, &key, 2)).await, StatusCode::UNPROCESSABLE_ENTITY, "two steps off");
-    assert_eq!(finish(&other, &code(&app, &key, 1)).await, StatusCode::OK, "a clock that is fast");
+    assert_eq!(
+        finish_login(&other, &totp_code(&app, &key, 2)).await,
+        StatusCode::UNPROCESSABLE_ENTITY,
+        "two steps off"
+    );
+    assert_eq!(finish_login(&other, &totp_code(&app, &key, 1)).await, StatusCode::OK, "a clock that is fast");
     app.clock.advance(10 * STEP_MILLIS);
-    let slow = halfway(&app, "operator", "code").await;
-    assert_eq!(finish(&slow, &code(&app, &key, -2)).await, StatusCode::UNPROCESSABLE_ENTITY);
-    assert_eq!(finish(&slow, &code(&app, &key, -1)).await, StatusCode::OK, "a clock that is slow");
-    let audit = app.audit().await;
+    let slow = pending_login(&app, "operator", "code").await;
+    assert_eq!(finish_login(&slow, &totp_code(&app, &key, -2)).await, StatusCode::UNPROCESSABLE_ENTITY);
+    assert_eq!(finish_login(&slow, &totp_code(&app, &key, -1)).await, StatusCode::OK, "a clock that is slow");
+    let audit = app.audit_log().await;
     assert!(audit.iter().any(|row| row.starts_with("session.login|ok|operator|operator|with a code")), "{audit:?}");
     assert!(audit.iter().any(|row| row.starts_with("session.login|failed|operator|operator|wrong code")), "{audit:?}");
-    assert!(!audit.iter().any(|row| row.contains(&key) || row.contains(&now)), "{audit:?}");
+    assert!(!audit.iter().any(|row| row.contains(&key) || row.contains(&current_code)), "{audit:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recovery_code_is_good_once_and_new_ones_end_the_old() {
+async fn recovery_codes_are_single_use_and_renewal_invalidates_old_ones() {
     let app = App::with_users().await;
-    let (key, recovery, first) = enrol(&app, "operator").await;
-    let browser = halfway(&app, "operator", "code").await;
-    assert_eq!(finish(&browser, &recovery[0].to_uppercase().replace('-', "+")).await, StatusCode::OK, "as it is typed");
-    let other = halfway(&app, "operator", "code").await;
-    assert_eq!(finish(&other, &recovery[0]).await, StatusCode::UNPROCESSABLE_ENTITY, "replayed");
-    let state: Value = first.rpc("second_factor", json!({})).await.json().await.expect("json");
+    let (key, recovery, enrolled_browser) = enrol(&app, "operator").await;
+    let browser = pending_login(&app, "operator", "code").await;
+    assert_eq!(
+        finish_login(&browser, &recovery[0].to_uppercase().replace('-', "+")).await,
+        StatusCode::OK,
+        "as it is typed"
+    );
+    let other = pending_login(&app, "operator", "code").await;
+    assert_eq!(finish_login(&other, &recovery[0]).await, StatusCode::UNPROCESSABLE_ENTITY, "replayed");
+    let state: Value = enrolled_browser.rpc("second_factor", json!({})).await.json().await.expect("json");
     assert_eq!((&state["recovery_codes"], &state["required"]), (&json!(9), &json!(false)));
-    let renewed = codes(&first.rpc("renew_recovery_codes", json!({})).await.json().await.expect("json"));
+    let renewed =
+        recovery_codes(&enrolled_browser.rpc("renew_recovery_codes", json!({})).await.json().await.expect("json"));
     assert_eq!(renewed.len(), 10);
-    assert_eq!(finish(&other, &recovery[1]).await, StatusCode::UNPROCESSABLE_ENTITY, "of the old ones");
-    assert_eq!(finish(&other, &renewed[1]).await, StatusCode::OK);
+    assert_eq!(finish_login(&other, &recovery[1]).await, StatusCode::UNPROCESSABLE_ENTITY, "of the old ones");
+    assert_eq!(finish_login(&other, &renewed[1]).await, StatusCode::OK);
     app.clock.advance(STEP_MILLIS);
-    let again = halfway(&app, "operator", "code").await;
-    assert_eq!(finish(&again, &code(&app, &key, 0)).await, StatusCode::OK, "codes by time go on");
-    assert_eq!(first.rpc("remove_second_factor", json!({})).await.status(), StatusCode::OK);
+    let totp_login = pending_login(&app, "operator", "code").await;
+    assert_eq!(finish_login(&totp_login, &totp_code(&app, &key, 0)).await, StatusCode::OK, "codes by time go on");
+    assert_eq!(enrolled_browser.rpc("remove_second_factor", json!({})).await.status(), StatusCode::OK);
     app.logged_in("operator").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn guessing_codes_is_slowed_and_a_right_password_forgives_none() {
+async fn code_guessing_is_throttled_even_after_a_new_password_login() {
     let app = App::with_users().await;
-    let (key, _, _first) = enrol(&app, "operator").await;
+    let (key, _, _enrolled_browser) = enrol(&app, "operator").await;
     app.clock.advance(STEP_MILLIS);
-    let browser = halfway(&app, "operator", "code").await;
+    let browser = pending_login(&app, "operator", "code").await;
     for _ in 0..5 {
-        assert_eq!(finish(&browser, "000000").await, StatusCode::UNPROCESSABLE_ENTITY);
+        assert_eq!(finish_login(&browser, "000000").await, StatusCode::UNPROCESSABLE_ENTITY);
     }
-    assert_eq!(finish(&browser, &code(&app, &key, 0)).await, StatusCode::TOO_MANY_REQUESTS);
-    let again = halfway(&app, "operator", "code").await;
-    assert_eq!(finish(&again, &code(&app, &key, 0)).await, StatusCode::TOO_MANY_REQUESTS);
+    assert_eq!(finish_login(&browser, &totp_code(&app, &key, 0)).await, StatusCode::TOO_MANY_REQUESTS);
+    let second_login = pending_login(&app, "operator", "code").await;
+    assert_eq!(finish_login(&second_login, &totp_code(&app, &key, 0)).await, StatusCode::TOO_MANY_REQUESTS);
     app.clock.advance(1000);
-    assert_eq!(finish(&again, &code(&app, &key, 0)).await, StatusCode::OK);
+    assert_eq!(finish_login(&second_login, &totp_code(&app, &key, 0)).await, StatusCode::OK);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn halfway_ends_soon_and_with_what_it_was_proved_for() {
+async fn pending_login_ends_on_timeout_revocation_or_a_disabled_account() {
     let app = App::with_users().await;
-    let (key, _, _first) = enrol(&app, "operator").await;
-    let late = halfway(&app, "operator", "code").await;
+    let (key, _, _enrolled_browser) = enrol(&app, "operator").await;
+    let late = pending_login(&app, "operator", "code").await;
     app.clock.advance(10 * 60 * 1000);
-    assert_eq!(finish(&late, &code(&app, &key, 0)).await, StatusCode::UNAUTHORIZED, "too late");
+    assert_eq!(finish_login(&late, &totp_code(&app, &key, 0)).await, StatusCode::UNAUTHORIZED, "too late");
     let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
     let user = app.user_id("operator").await;
-    let changed = halfway(&app, "operator", "code").await;
+    let revoked = pending_login(&app, "operator", "code").await;
     app.console.auth.end_sessions(&permit, &user).await.expect("ended");
-    assert_eq!(finish(&changed, &code(&app, &key, 0)).await, StatusCode::UNAUTHORIZED, "its sessions were ended");
-    let disabled = halfway(&app, "operator", "code").await;
+    assert_eq!(
+        finish_login(&revoked, &totp_code(&app, &key, 0)).await,
+        StatusCode::UNAUTHORIZED,
+        "its sessions were ended"
+    );
+    let disabled = pending_login(&app, "operator", "code").await;
     app.console.auth.set_disabled(&permit, &user, true).await.expect("disabled");
-    assert_eq!(finish(&disabled, &code(&app, &key, 0)).await, StatusCode::UNAUTHORIZED);
+    assert_eq!(finish_login(&disabled, &totp_code(&app, &key, 0)).await, StatusCode::UNAUTHORIZED);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_step_of_a_login_takes_a_new_id() {
+async fn each_login_step_rotates_the_session_id() {
     let app = App::with_users().await;
-    let (key, _, _first) = enrol(&app, "operator").await;
+    let (key, _, _enrolled_browser) = enrol(&app, "operator").await;
     app.clock.advance(STEP_MILLIS);
     let cookie = |response: &reqwest::Response| {
         response.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("a pair").to_owned()
     };
     let browser = app.browser();
-    let half = cookie(&browser.log_in("operator", PASSWORD).await);
-    let done = browser.form("finish_login", &[("code", &code(&app, &key, 0)), ("next", "/")]).await;
-    assert_eq!(done.status(), StatusCode::OK);
-    assert_ne!(half, cookie(&done));
-    let with_half = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", half);
-    let session: Value = with_half.send().await.expect("answer").json().await.expect("json");
+    let pending_cookie = cookie(&browser.log_in("operator", PASSWORD).await);
+    let finished = browser.form("finish_login", &[("code", &totp_code(&app, &key, 0)), ("next", "/")]).await;
+    assert_eq!(finished.status(), StatusCode::OK);
+    assert_ne!(pending_cookie, cookie(&finished));
+    let request = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", pending_cookie);
+    let session: Value = request.send().await.expect("answer").json().await.expect("json");
     assert_eq!(session, Value::Null, "whoever has the cookie of the first step has nothing");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_has_to_have_one_makes_it_at_the_next_login_and_can_do_nothing_else() {
+async fn required_second_factor_must_be_enrolled_at_the_next_login() {
     let app = App::with_users().await;
-    let before = app.logged_in("operator").await;
-    require(&app, RequiredFor::Admins).await;
+    let existing_session = app.logged_in("operator").await;
+    require_second_factor(&app, TwoFactorRequirement::Admins).await;
     app.logged_in("operator").await;
-    halfway(&app, "admin", "enrol").await;
-    require(&app, RequiredFor::Everyone).await;
-    assert!(before.who().await.is_some(), "whoever is logged in stays so");
-    let browser = halfway(&app, "operator", "enrol").await;
+    pending_login(&app, "admin", "enrol").await;
+    require_second_factor(&app, TwoFactorRequirement::Everyone).await;
+    assert!(existing_session.user_name().await.is_some(), "whoever is logged in stays so");
+    let browser = pending_login(&app, "operator", "enrol").await;
     assert_eq!(browser.page("/login/enrol").await.status(), StatusCode::OK);
     assert_eq!(browser.rpc("hosts", json!({})).await.status(), StatusCode::UNAUTHORIZED);
-    assert_eq!(finish(&browser, "000000").await, StatusCode::UNAUTHORIZED, "there is nothing to show yet");
+    assert_eq!(finish_login(&browser, "000000").await, StatusCode::UNAUTHORIZED, "there is nothing to show yet");
     let early = browser.rpc("finish_enrolment", json!({"code": "000000"})).await;
     assert_eq!(early.status(), StatusCode::CONFLICT, "it was not begun");
-    let made: Value = browser.rpc("begin_enrolment", json!({})).await.json().await.expect("json");
-    let key = made["key"].as_str().expect("a key");
+    let enrollment: Value = browser.rpc("begin_enrolment", json!({})).await.json().await.expect("json");
+    let key = enrollment["key"].as_str().expect("a key");
     let page = browser.page("/login/enrol").await.text().await.expect("html");
     assert!(!page.contains(key) && !page.contains(&key.replace(' ', "")), "no page's source holds a key");
     let wrong = browser.rpc("finish_enrolment", json!({"code": "000000"})).await;
     assert_eq!(wrong.status(), StatusCode::UNPROCESSABLE_ENTITY);
-    let done = browser.rpc("finish_enrolment", json!({"code": code(&app, key, 0)})).await;
-    assert_eq!(done.status(), StatusCode::OK);
-    assert_eq!(codes(&done.json().await.expect("json")).len(), 10);
-    assert_eq!(browser.who().await.as_deref(), Some("operator"));
+    let finished = browser.rpc("finish_enrolment", json!({"code": totp_code(&app, key, 0)})).await;
+    assert_eq!(finished.status(), StatusCode::OK);
+    assert_eq!(recovery_codes(&finished.json().await.expect("json")).len(), 10);
+    assert_eq!(browser.user_name().await.as_deref(), Some("operator"));
     assert_eq!(
         browser.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(),
         StatusCode::UNPROCESSABLE_ENTITY
     );
     app.clock.advance(STEP_MILLIS);
-    let both = json!({"password": PASSWORD, "code": code(&app, key, 0)});
-    assert_eq!(browser.rpc("reauthenticate", both.clone()).await.status(), StatusCode::OK);
-    assert_eq!(browser.rpc("reauthenticate", both).await.status(), StatusCode::UNPROCESSABLE_ENTITY, "replayed");
+    let credentials = json!({"password": PASSWORD, "code": totp_code(&app, key, 0)});
+    assert_eq!(browser.rpc("reauthenticate", credentials.clone()).await.status(), StatusCode::OK);
+    assert_eq!(browser.rpc("reauthenticate", credentials).await.status(), StatusCode::UNPROCESSABLE_ENTITY, "replayed");
     assert_eq!(browser.rpc("remove_second_factor", json!({})).await.status(), StatusCode::CONFLICT, "it is asked for");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_admin_resets_it_and_no_invitation_gets_around_it() {
+async fn admin_can_reset_a_second_factor_but_an_invitation_cannot_bypass_it() {
     let app = App::with_users().await;
-    let (key, _, first) = enrol(&app, "operator").await;
+    let (key, _, enrolled_browser) = enrol(&app, "operator").await;
     app.clock.advance(STEP_MILLIS);
     let admin = app.logged_in("admin").await;
     let user = app.user_id("operator").await;
@@ -226,112 +239,120 @@ async fn an_admin_resets_it_and_no_invitation_gets_around_it() {
         StatusCode::FORBIDDEN,
         "whoever has the link is that user: the own password first"
     );
-    assert!(first.who().await.is_some(), "nothing happened");
+    assert!(enrolled_browser.user_name().await.is_some(), "nothing happened");
     assert_eq!(admin.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(), StatusCode::OK);
     let link: Value = reset().await.json().await.expect("json");
     app.clock.advance(5 * 60 * 1000);
     let fields = [("code", link["code"].as_str().expect("a code")), ("password", "river glass mint oak")];
     let browser = app.browser();
     let step: Value = browser.form("invite", &fields).await.json().await.expect("json");
-    assert_eq!((step, browser.who().await), (json!("code"), None), "the second factor is asked for all the same");
-    assert_eq!(finish(&browser, &code(&app, &key, 0)).await, StatusCode::OK);
-    assert!(first.who().await.is_none());
+    assert_eq!((step, browser.user_name().await), (json!("code"), None), "the second factor is asked for all the same");
+    assert_eq!(finish_login(&browser, &totp_code(&app, &key, 0)).await, StatusCode::OK);
+    assert!(enrolled_browser.user_name().await.is_none());
     let users: Value = admin.rpc("users", json!({})).await.json().await.expect("json");
-    let has = |users: &Value| {
+    let has_second_factor = |users: &Value| {
         let users = users["users"].as_array().expect("users").clone();
         users.iter().find(|row| row["name"] == "operator").expect("a row")["second_factor"].clone()
     };
-    assert_eq!(has(&users), true);
-    let reset = async |of: &_| admin.rpc("reset_second_factor", json!({"user": of})).await.status();
+    assert_eq!(has_second_factor(&users), true);
+    let reset = async |target: &_| admin.rpc("reset_second_factor", json!({"user": target})).await.status();
     assert_eq!(reset(&user).await, StatusCode::FORBIDDEN, "the own password comes first");
     assert_eq!(admin.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(), StatusCode::OK);
     assert_eq!(reset(&app.user_id("admin").await).await, StatusCode::CONFLICT, "not the own one");
     assert_eq!(reset(&user).await, StatusCode::OK);
-    assert!(browser.who().await.is_none(), "its sessions end");
+    assert!(browser.user_name().await.is_none(), "its sessions end");
     assert_eq!(reset(&user).await, StatusCode::CONFLICT, "there is none any more");
-    let alone = app.browser();
-    let step: Value = alone.log_in("operator", "river glass mint oak").await.json().await.expect("json");
-    assert_eq!((step, alone.who().await.as_deref()), (json!("done"), Some("operator")));
-    let audit = app.audit().await;
+    let password_only = app.browser();
+    let step: Value = password_only.log_in("operator", "river glass mint oak").await.json().await.expect("json");
+    assert_eq!((step, password_only.user_name().await.as_deref()), (json!("done"), Some("operator")));
+    let audit = app.audit_log().await;
     assert!(audit.iter().any(|row| row.starts_with("second_factor.reset|ok|admin|operator|")), "{audit:?}");
-    let operator = alone.rpc("reset_second_factor", json!({"user": app.user_id("admin").await})).await;
-    assert_eq!(operator.status(), StatusCode::FORBIDDEN);
+    let operator_attempt = password_only.rpc("reset_second_factor", json!({"user": app.user_id("admin").await})).await;
+    assert_eq!(operator_attempt.status(), StatusCode::FORBIDDEN);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_of_a_user_with_a_second_factor_goes_on_and_changes_no_account() {
+async fn token_works_without_a_code_but_cannot_change_the_second_factor() {
     let app = App::with_users().await;
-    let (_, _, _first) = enrol(&app, "admin").await;
+    let (_, _, _enrolled_browser) = enrol(&app, "admin").await;
     let token = app.token(Role::Admin, true).await;
     let actor = app.console.auth.actor_for_token(&token, "").await.expect("read").expect("an actor");
-    assert!(app.console.auth.enrol_own(&actor).await.is_err());
+    assert!(app.console.auth.enrol_own_second_factor(&actor).await.is_err());
     assert!(app.console.auth.renew_recovery_codes(&actor).await.is_err());
     assert!(app.console.auth.remove_own_second_factor(&actor).await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_password_takes_a_code_as_well_and_is_no_way_around_the_policy() {
+async fn password_change_needs_a_code_and_does_not_bypass_the_policy() {
     let app = App::with_users().await;
     let (key, _, browser) = enrol(&app, "operator").await;
     app.clock.advance(STEP_MILLIS);
-    let new = "river glass mint oak";
-    let without = browser.rpc("change_password", json!({"current": PASSWORD, "new": new})).await;
-    assert_eq!(without.status(), StatusCode::UNPROCESSABLE_ENTITY, "a stolen session and the password are not enough");
-    let wrong = browser.rpc("change_password", json!({"current": PASSWORD, "new": new, "code": "000000"})).await;
+    let new_password = "river glass mint oak";
+    let without_code = browser.rpc("change_password", json!({"current": PASSWORD, "new": new_password})).await;
+    assert_eq!(
+        without_code.status(),
+        StatusCode::UNPROCESSABLE_ENTITY,
+        "a stolen session and the password are not enough"
+    );
+    let wrong =
+        browser.rpc("change_password", json!({"current": PASSWORD, "new": new_password, "code": "000000"})).await;
     assert_eq!(wrong.status(), StatusCode::UNPROCESSABLE_ENTITY);
-    let given = json!({"current": PASSWORD, "new": new, "code": code(&app, &key, 0)});
-    let step: Value = browser.rpc("change_password", given).await.json().await.expect("json");
-    assert_eq!((step, browser.who().await.as_deref()), (json!("done"), Some("operator")));
+    let body = json!({"current": PASSWORD, "new": new_password, "code": totp_code(&app, &key, 0)});
+    let step: Value = browser.rpc("change_password", body).await.json().await.expect("json");
+    assert_eq!((step, browser.user_name().await.as_deref()), (json!("done"), Some("operator")));
 
     let viewer = app.logged_in("viewer").await;
-    require(&app, RequiredFor::Everyone).await;
-    let given = json!({"current": PASSWORD, "new": new});
-    let step: Value = viewer.rpc("change_password", given).await.json().await.expect("json");
-    assert_eq!((step, viewer.who().await), (json!("enrol"), None));
+    require_second_factor(&app, TwoFactorRequirement::Everyone).await;
+    let body = json!({"current": PASSWORD, "new": new_password});
+    let step: Value = viewer.rpc("change_password", body).await.json().await.expect("json");
+    assert_eq!((step, viewer.user_name().await), (json!("enrol"), None));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_right_password_without_its_code_shows_in_the_trail() {
+async fn correct_password_without_a_code_is_audited() {
     let app = App::with_users().await;
-    let (_key, _, _first) = enrol(&app, "operator").await;
-    halfway(&app, "operator", "code").await;
-    let audit = app.audit().await;
+    let (_key, _, _enrolled_browser) = enrol(&app, "operator").await;
+    pending_login(&app, "operator", "code").await;
+    let audit = app.audit_log().await;
     let row = "session.password|ok|operator|operator|password correct; two-factor authentication required";
-    assert_eq!(audit.iter().filter(|told| told.starts_with(row)).count(), 1, "{audit:?}");
+    assert_eq!(audit.iter().filter(|entry| entry.starts_with(row)).count(), 1, "{audit:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_makes_an_admin_or_loosens_the_policy_takes_the_password_again() {
+async fn granting_admin_or_changing_the_policy_needs_reauthentication() {
     let app = App::with_users().await;
     let admin = app.logged_in("admin").await;
     for name in ["second", "gone"] {
         app.add_user(name, Role::Admin).await;
     }
-    let (operator, second, gone) =
+    let (operator, second, disabled_admin) =
         (app.user_id("operator").await, app.user_id("second").await, app.user_id("gone").await);
-    assert_eq!(admin.rpc("set_disabled", json!({"user": gone, "disabled": true})).await.status(), StatusCode::OK);
-    let asks = [
+    assert_eq!(
+        admin.rpc("set_disabled", json!({"user": disabled_admin, "disabled": true})).await.status(),
+        StatusCode::OK
+    );
+    let calls = [
         ("invite_user", json!({"name": "nora", "role": "admin"})),
         ("set_role", json!({"user": operator, "role": "admin"})),
         ("reset_password", json!({"user": second})),
-        ("set_disabled", json!({"user": gone, "disabled": false})),
+        ("set_disabled", json!({"user": disabled_admin, "disabled": false})),
         ("set_login_policy", json!({"policy": {"second_factor": "everyone"}})),
     ];
-    for (name, body) in &asks {
-        let answer = admin.rpc(name, body.clone()).await;
-        assert_eq!(answer.status(), StatusCode::FORBIDDEN, "{name}");
-        assert!(answer.text().await.expect("text").contains("reauthenticate"), "{name}");
+    for (name, body) in &calls {
+        let response = admin.rpc(name, body.clone()).await;
+        assert_eq!(response.status(), StatusCode::FORBIDDEN, "{name}");
+        assert!(response.text().await.expect("text").contains("reauthenticate"), "{name}");
     }
     assert_eq!(admin.rpc("invite_user", json!({"name": "otto", "role": "viewer"})).await.status(), StatusCode::OK);
     assert_eq!(admin.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(), StatusCode::OK);
-    for (name, body) in asks {
+    for (name, body) in calls {
         assert_eq!(admin.rpc(name, body).await.status(), StatusCode::OK, "{name}");
     }
-    let audit = app.audit().await;
+    let audit = app.audit_log().await;
     for (action, object) in
         [("user.invite", "nora"), ("user.set_role", operator.as_str()), ("user.reset_password", second.as_str())]
     {
         let row = format!("{action}|denied|admin|{object}|");
-        assert!(audit.iter().any(|told| told.starts_with(&row)), "{row} of {audit:?}");
+        assert!(audit.iter().any(|entry| entry.starts_with(&row)), "{row} of {audit:?}");
     }
 }

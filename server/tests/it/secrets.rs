@@ -13,9 +13,9 @@ use tracing_subscriber::fmt::MakeWriter;
 
 /// All that is logged in this process, at the finest level.
 #[derive(Clone, Default)]
-struct Logged(Arc<Mutex<Vec<u8>>>);
+struct CapturedLog(Arc<Mutex<Vec<u8>>>);
 
-impl io::Write for Logged {
+impl io::Write for CapturedLog {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().expect("lock").extend_from_slice(bytes);
         Ok(bytes.len())
@@ -26,7 +26,7 @@ impl io::Write for Logged {
     }
 }
 
-impl<'a> MakeWriter<'a> for Logged {
+impl<'a> MakeWriter<'a> for CapturedLog {
     type Writer = Self;
 
     fn make_writer(&'a self) -> Self {
@@ -34,25 +34,25 @@ impl<'a> MakeWriter<'a> for Logged {
     }
 }
 
-fn holds(haystack: &[u8], needle: &str) -> bool {
+fn contains_text(haystack: &[u8], needle: &str) -> bool {
     haystack.windows(needle.len()).any(|window| window == needle.as_bytes())
 }
 
 /// Reads a stream beside the test until it ends.
-fn follow(mut stream: Response) -> JoinHandle<String> {
+fn collect_stream(mut stream: Response) -> JoinHandle<String> {
     assert_eq!(stream.status(), StatusCode::OK);
     tokio::spawn(async move {
-        let mut seen = Vec::new();
+        let mut received = Vec::new();
         while let Ok(Some(chunk)) = stream.chunk().await {
-            seen.extend_from_slice(&chunk);
+            received.extend_from_slice(&chunk);
         }
-        String::from_utf8_lossy(&seen).into_owned()
+        String::from_utf8_lossy(&received).into_owned()
     })
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn secrets_never_leak() {
-    let logged = Logged::default();
+    let logged = CapturedLog::default();
     // Everything but the browser's half, which runs in this process too and writes its cookies down.
     let filter = tracing_subscriber::EnvFilter::new("trace,cookie_store=off,reqwest=off");
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(logged.clone()).init();
@@ -68,8 +68,8 @@ async fn secrets_never_leak() {
     let session = admin.log_in("anna", PASSWORD).await;
     let cookie = session.headers()["set-cookie"].to_str().expect("text").to_owned();
     let cookie = cookie.split(';').next().and_then(|pair| pair.split_once('=')).expect("pair").1.to_owned();
-    let tab = admin.get("/events").header("accept", "text/event-stream").send().await.expect("events");
-    let tab = follow(tab);
+    let event_stream = admin.get("/events").header("accept", "text/event-stream").send().await.expect("events");
+    let event_stream = collect_stream(event_stream);
     let hosts = json!({"hosts": [{"target": "root@127.0.0.1:9", "name": "h", "elevation": "sudo_password"}], "sudo_password": markers[1], "lines": {"known_hosts": ""}});
     let added = admin.rpc("add_hosts", hosts).await;
     assert!(added.status().is_success(), "{}", added.text().await.expect("text"));
@@ -80,7 +80,7 @@ async fn secrets_never_leak() {
 
     // Everything that can be read, and bodies that cannot be.
     let client = Client::new();
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for path in [
         "hosts",
         "users",
@@ -92,9 +92,9 @@ async fn secrets_never_leak() {
         "ssh-key",
     ] {
         let read = client.get(app.url(&format!("/api/v1/{path}"))).bearer_auth(&token).send().await.expect(path);
-        answers.push(read.text().await.expect(path));
+        responses.push(read.text().await.expect(path));
     }
-    let list: Value = serde_json::from_str(&answers[0]).expect("hosts");
+    let list: Value = serde_json::from_str(&responses[0]).expect("hosts");
     let id = list[0]["id"].as_str().expect("id").to_owned();
     for (method, path, body) in [
         (Method::PUT, format!("hosts/{id}/sudo-password"), json!({"password": markers[1]})),
@@ -103,19 +103,22 @@ async fn secrets_never_leak() {
         (Method::POST, "tokens".to_owned(), json!({"name": "x", "role": markers[1]})),
         (Method::GET, format!("hosts/{id}"), Value::Null),
     ] {
-        let sent = client.request(method, app.url(&format!("/api/v1/{path}"))).bearer_auth(&token).json(&body);
-        answers.push(sent.send().await.expect("answer").text().await.expect("text"));
+        let request = client.request(method, app.url(&format!("/api/v1/{path}"))).bearer_auth(&token).json(&body);
+        responses.push(request.send().await.expect("answer").text().await.expect("text"));
     }
     for page in ["/", "/hosts", "/audit", "/settings", "/settings/users", "/settings/tokens", "/settings/ssh-key"] {
-        answers.push(admin.page(page).await.text().await.expect(page));
+        responses.push(admin.page(page).await.text().await.expect(page));
     }
     admin.rpc("change_password", change).await;
-    answers.push(app.browser().page("/login").await.text().await.expect("login"));
+    responses.push(app.browser().page("/login").await.text().await.expect("login"));
     markers.extend([token.as_str(), cookie.as_str()]);
     app.stop.cancel();
-    let tab = tab.await.expect("the stream was read");
-    assert!(tab.contains("event: hello") && tab.contains("event: host_changed"), "the stream was caught: {tab}");
-    answers.push(tab);
+    let event_stream = event_stream.await.expect("the stream was read");
+    assert!(
+        event_stream.contains("event: hello") && event_stream.contains("event: host_changed"),
+        "the stream was caught: {event_stream}"
+    );
+    responses.push(event_stream);
 
     let logs = logged.0.lock().expect("lock").clone();
     assert!(!logs.is_empty(), "the log was caught");
@@ -128,15 +131,15 @@ async fn secrets_never_leak() {
     }
     assert!(files.iter().any(|(_, bytes)| bytes.starts_with(b"SQLite format 3")), "the database was looked at");
     for marker in markers {
-        assert!(!holds(&logs, marker), "{marker} is in the log");
+        assert!(!contains_text(&logs, marker), "{marker} is in the log");
         for (name, bytes) in &files {
-            assert!(!holds(bytes, marker), "{marker} is in {name}");
+            assert!(!contains_text(bytes, marker), "{marker} is in {name}");
         }
-        for answer in &answers {
-            assert!(!answer.contains(marker), "{marker} is in an answer: {answer}");
+        for response in &responses {
+            assert!(!response.contains(marker), "{marker} is in an answer: {response}");
         }
     }
     for (name, bytes) in &files {
-        assert!(!holds(bytes, "OPENSSH PRIVATE KEY"), "the console's SSH key is in {name}");
+        assert!(!contains_text(bytes, "OPENSSH PRIVATE KEY"), "the console's SSH key is in {name}");
     }
 }

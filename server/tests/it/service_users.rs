@@ -7,47 +7,47 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 /// The API as an admin has it, with a token that the command line made.
-struct Api<'a> {
+struct ApiClient<'a> {
     app: &'a App,
     token: String,
 }
 
-impl<'a> Api<'a> {
-    async fn of(app: &'a App) -> Self {
+impl<'a> ApiClient<'a> {
+    async fn new(app: &'a App) -> Self {
         Self { app, token: app.token(Role::Admin, true).await }
     }
 
-    async fn ask(&self, method: Method, path: &str, body: Value) -> (StatusCode, Value) {
+    async fn call(&self, method: Method, path: &str, body: Value) -> (StatusCode, Value) {
         self.app.api(&self.token, method, path, body).await
     }
 
     /// A service user; answers its id.
-    async fn service_user(&self, name: &str, role: &str) -> String {
-        let (status, made) = self.ask(Method::POST, "/service-users", json!({"name": name, "role": role})).await;
-        assert_eq!(status, StatusCode::CREATED, "{made}");
-        assert_eq!((&made["kind"], &made["state"]), (&json!("service"), &json!("active")));
-        made["id"].as_str().expect("an id").to_owned()
+    async fn create_service_user(&self, name: &str, role: &str) -> String {
+        let (status, created) = self.call(Method::POST, "/service-users", json!({"name": name, "role": role})).await;
+        assert_eq!(status, StatusCode::CREATED, "{created}");
+        assert_eq!((&created["kind"], &created["state"]), (&json!("service"), &json!("active")));
+        created["id"].as_str().expect("an id").to_owned()
     }
 
     /// A token for a user of this id.
     async fn token_for(&self, owner: &str, role: &str) -> (StatusCode, Value) {
-        self.ask(Method::POST, "/tokens", json!({"name": "works", "role": role, "owner": owner})).await
+        self.call(Method::POST, "/tokens", json!({"name": "works", "role": role, "owner": owner})).await
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_user_works_by_its_tokens_and_by_nothing_else() {
+async fn service_user_authenticates_only_with_tokens() {
     let app = App::with_users().await;
-    let api = Api::of(&app).await;
-    let bot = api.service_user("bot", "operator").await;
+    let api = ApiClient::new(&app).await;
+    let bot = api.create_service_user("bot", "operator").await;
     assert_eq!(api.token_for(&bot, "admin").await.0, StatusCode::UNPROCESSABLE_ENTITY, "at most its own role");
-    let (status, made) = api.token_for(&bot, "operator").await;
-    assert_eq!(status, StatusCode::CREATED, "{made}");
+    let (status, created) = api.token_for(&bot, "operator").await;
+    assert_eq!(status, StatusCode::CREATED, "{created}");
     assert_eq!(
-        (&made["summary"]["owner"], &made["summary"]["made_by"]),
+        (&created["summary"]["owner"], &created["summary"]["made_by"]),
         (&json!("bot"), &json!("token:admin (admin)"))
     );
-    let token = made["token"].as_str().expect("a token");
+    let token = created["token"].as_str().expect("a token");
     assert_eq!(app.api(token, Method::GET, "/audit", Value::Null).await.0, StatusCode::OK, "as its role lets it");
     assert_eq!(app.api(token, Method::GET, "/users", Value::Null).await.0, StatusCode::FORBIDDEN);
 
@@ -55,41 +55,41 @@ async fn a_service_user_works_by_its_tokens_and_by_nothing_else() {
     for password in ["", PASSWORD, "works"] {
         assert_eq!(app.browser().log_in("bot", password).await.status(), StatusCode::UNAUTHORIZED);
     }
-    let reset = api.ask(Method::POST, &format!("/users/{bot}/reset-password"), Value::Null).await;
+    let reset = api.call(Method::POST, &format!("/users/{bot}/reset-password"), Value::Null).await;
     assert_eq!(reset.0, StatusCode::CONFLICT);
     assert!(reset.1["title"].as_str().expect("title").contains("is a service account"), "{}", reset.1);
-    let other = secrecy::SecretString::from("river glass mint oak");
-    assert!(app.console.auth.set_password("bot", other).await.is_err(), "nor by the command line");
+    let new_password = secrecy::SecretString::from("river glass mint oak");
+    assert!(app.console.auth.set_password("bot", new_password).await.is_err(), "nor by the command line");
 
     // Disabled, its tokens are dead; enabled, they work again, and nobody is invited.
     let path = format!("/users/{bot}");
-    assert_eq!(api.ask(Method::PATCH, &path, json!({"disabled": true})).await.1["state"], "disabled");
+    assert_eq!(api.call(Method::PATCH, &path, json!({"disabled": true})).await.1["state"], "disabled");
     assert_eq!(app.api(token, Method::GET, "/hosts", Value::Null).await.0, StatusCode::UNAUTHORIZED);
-    let (status, answer) = api.token_for(&bot, "viewer").await;
-    assert_eq!((status, &answer["fields"][0]["field"]), (StatusCode::UNPROCESSABLE_ENTITY, &json!("owner")));
-    let (_, enabled) = api.ask(Method::PATCH, &path, json!({"disabled": false})).await;
+    let (status, response) = api.token_for(&bot, "viewer").await;
+    assert_eq!((status, &response["fields"][0]["field"]), (StatusCode::UNPROCESSABLE_ENTITY, &json!("owner")));
+    let (_, enabled) = api.call(Method::PATCH, &path, json!({"disabled": false})).await;
     assert_eq!((&enabled["state"], &enabled["tokens"]), (&json!("active"), &json!(1)));
     assert_eq!(app.api(token, Method::GET, "/hosts", Value::Null).await.0, StatusCode::OK);
 
     // Its role is changed and taken away as a person's is.
-    assert_eq!(api.ask(Method::PATCH, &path, json!({"role": "viewer"})).await.0, StatusCode::OK);
+    assert_eq!(api.call(Method::PATCH, &path, json!({"role": "viewer"})).await.0, StatusCode::OK);
     assert_eq!(app.api(token, Method::GET, "/audit", Value::Null).await.0, StatusCode::FORBIDDEN);
-    assert_eq!(api.ask(Method::DELETE, &path, Value::Null).await.0, StatusCode::NO_CONTENT);
+    assert_eq!(api.call(Method::DELETE, &path, Value::Null).await.0, StatusCode::NO_CONTENT);
     assert_eq!(app.api(token, Method::GET, "/hosts", Value::Null).await.0, StatusCode::UNAUTHORIZED);
-    let audit = app.audit().await;
+    let audit = app.audit_log().await;
     for row in ["user.add_service|ok|token:admin (admin)|bot|as operator", "user.disable|ok|token:admin (admin)|bot|"] {
-        assert!(audit.iter().any(|seen| seen == row), "{row}: {audit:?}");
+        assert!(audit.iter().any(|entry| entry == row), "{row}: {audit:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_admins_make_tokens_of_others_and_only_of_service_users() {
+async fn only_admins_create_tokens_for_others_and_only_for_service_users() {
     let app = App::with_users().await;
-    let api = Api::of(&app).await;
-    let bot = api.service_user("bot", "viewer").await;
+    let api = ApiClient::new(&app).await;
+    let bot = api.create_service_user("bot", "viewer").await;
     let viewer = app.user_id("viewer").await;
-    let (status, answer) = api.token_for(viewer.as_str(), "viewer").await;
-    assert_eq!((status, &answer["fields"][0]["field"]), (StatusCode::UNPROCESSABLE_ENTITY, &json!("owner")));
+    let (status, response) = api.token_for(viewer.as_str(), "viewer").await;
+    assert_eq!((status, &response["fields"][0]["field"]), (StatusCode::UNPROCESSABLE_ENTITY, &json!("owner")));
     assert_eq!(api.token_for("u-none", "viewer").await.0, StatusCode::UNPROCESSABLE_ENTITY);
     let operator = app.token(Role::Operator, false).await;
     for owner in [bot.as_str(), viewer.as_str(), "u-none"] {
@@ -98,17 +98,17 @@ async fn only_admins_make_tokens_of_others_and_only_of_service_users() {
     }
     // In the browser, too; there the password is asked for before one that may destroy.
     let browser = app.logged_in("admin").await;
-    let wanted = |destructive: bool| {
+    let token_body = |destructive: bool| {
         let token = json!({"name": "b", "role": "viewer", "destructive": destructive, "clusters": [], "owner": bot,
             "expires": {"days": 30}});
         json!({ "wanted": token })
     };
-    assert_eq!(browser.rpc("create_token", wanted(false)).await.status(), StatusCode::OK);
-    assert_eq!(browser.rpc("create_token", wanted(true)).await.status(), StatusCode::FORBIDDEN);
+    assert_eq!(browser.rpc("create_token", token_body(false)).await.status(), StatusCode::OK);
+    assert_eq!(browser.rpc("create_token", token_body(true)).await.status(), StatusCode::FORBIDDEN);
     let page: Value = browser.rpc("tokens", json!({})).await.json().await.expect("json");
     assert_eq!(page["service_users"], json!([[bot, "bot"]]));
-    let of_bot = page["tokens"].as_array().expect("tokens").iter().find(|token| token["owner"] == "bot");
-    assert_eq!(of_bot.expect("listed")["made_by"], "admin");
+    let bot_token = page["tokens"].as_array().expect("tokens").iter().find(|token| token["owner"] == "bot");
+    assert_eq!(bot_token.expect("listed")["made_by"], "admin");
     let page: Value = app.logged_in("operator").await.rpc("tokens", json!({})).await.json().await.expect("json");
     assert_eq!(page["service_users"], json!([]));
     let all_own = page["tokens"].as_array().expect("tokens").iter().all(|token| token["owner"] == "operator");
@@ -116,31 +116,31 @@ async fn only_admins_make_tokens_of_others_and_only_of_service_users() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_admin_that_is_a_program_is_not_the_admin_who_is_left() {
+async fn admin_service_user_does_not_count_as_the_last_admin() {
     let app = App::with_users().await;
-    let api = Api::of(&app).await;
-    api.service_user("bot", "admin").await;
+    let api = ApiClient::new(&app).await;
+    api.create_service_user("bot", "admin").await;
     let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
     let admin = app.user_id("admin").await;
-    for refused in [
+    for result in [
         app.console.auth.set_disabled(&permit, &admin, true).await.map(drop),
         app.console.auth.set_role(&permit, &admin, Role::Viewer).await.map(drop),
         app.console.auth.delete_user(&permit, &admin).await,
     ] {
-        assert!(refused.expect_err("refused").to_string().contains("only admin who can log in"));
+        assert!(result.expect_err("refused").to_string().contains("only admin who can log in"));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_user_does_not_set_the_console_up() {
+async fn service_user_does_not_complete_the_initial_setup() {
     let app = App::start().await;
     let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    app.console.auth.add_service_user(&permit, "bot", Role::Admin).await.expect("added");
+    app.console.auth.add_service_account(&permit, "bot", Role::Admin).await.expect("added");
     assert!(app.console.auth.setup_needed().await.expect("read"), "somebody has to be able to log in");
     let code = app.console.auth.issue_setup_code().await.expect("read").expect("a code").code;
     let browser = app.browser();
-    let made = browser.form("setup", &[("code", &code), ("name", "anna"), ("password", PASSWORD)]).await;
-    assert_eq!(made.status(), StatusCode::OK);
-    assert_eq!(browser.who().await.as_deref(), Some("anna"));
+    let created = browser.form("setup", &[("code", &code), ("name", "anna"), ("password", PASSWORD)]).await;
+    assert_eq!(created.status(), StatusCode::OK);
+    assert_eq!(browser.user_name().await.as_deref(), Some("anna"));
     assert!(!app.console.auth.setup_needed().await.expect("read"));
 }

@@ -11,29 +11,34 @@ use reqwest::{Client, Method, StatusCode};
 use secrecy::SecretString;
 use serde_json::{Value, json};
 
-async fn own(browser: &crate::support::Browser<'_>) -> Vec<Value> {
-    let all: Value = browser.rpc("own_sessions", json!({})).await.json().await.expect("json");
-    all.as_array().expect("rows").clone()
+async fn own_sessions(browser: &crate::support::Browser<'_>) -> Vec<Value> {
+    let sessions: Value = browser.rpc("own_sessions", json!({})).await.json().await.expect("json");
+    sessions.as_array().expect("rows").clone()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn people_see_their_own_sessions_and_end_them() {
+async fn users_list_and_end_their_own_sessions() {
     let app = App::with_users().await;
-    let (one, two, three) =
+    let (first, second, third) =
         (app.logged_in("operator").await, app.logged_in("operator").await, app.logged_in("operator").await);
-    let stranger = app.logged_in("viewer").await;
-    let rows = own(&one).await;
+    let other_user = app.logged_in("viewer").await;
+    let rows = own_sessions(&first).await;
     assert_eq!(rows.len(), 3, "{rows:?}");
     assert!(rows.iter().all(|row| row["name"] == "operator" && row["source"] == "127.0.0.1"), "{rows:?}");
-    let this: Vec<&Value> = rows.iter().filter(|row| row["this"] == true).collect();
-    assert_eq!(this.len(), 1);
-    let of_two = own(&two).await.into_iter().find(|row| row["this"] == true).expect("its own")["id"].clone();
-    assert_eq!(stranger.rpc("end_own_session", json!({"id": of_two})).await.status(), StatusCode::NOT_FOUND);
-    assert!(two.who().await.is_some());
-    assert_eq!(one.rpc("end_own_session", json!({"id": of_two})).await.status(), StatusCode::OK);
-    assert!(two.who().await.is_none() && three.who().await.is_some());
-    assert_eq!(one.rpc("end_own_session", json!({"id": null})).await.status(), StatusCode::OK);
-    assert!(three.who().await.is_none() && one.who().await.is_some() && stranger.who().await.is_some());
+    let current: Vec<&Value> = rows.iter().filter(|row| row["this"] == true).collect();
+    assert_eq!(current.len(), 1);
+    let second_id =
+        own_sessions(&second).await.into_iter().find(|row| row["this"] == true).expect("its own")["id"].clone();
+    assert_eq!(other_user.rpc("end_own_session", json!({"id": second_id})).await.status(), StatusCode::NOT_FOUND);
+    assert!(second.user_name().await.is_some());
+    assert_eq!(first.rpc("end_own_session", json!({"id": second_id})).await.status(), StatusCode::OK);
+    assert!(second.user_name().await.is_none() && third.user_name().await.is_some());
+    assert_eq!(first.rpc("end_own_session", json!({"id": null})).await.status(), StatusCode::OK);
+    assert!(
+        third.user_name().await.is_none()
+            && first.user_name().await.is_some()
+            && other_user.user_name().await.is_some()
+    );
     let text = serde_json::to_string(&rows).expect("text");
     let cookie = app.browser().log_in("operator", PASSWORD).await;
     let cookie = cookie.headers()["set-cookie"].to_str().expect("text").to_owned();
@@ -42,11 +47,11 @@ async fn people_see_their_own_sessions_and_end_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_admin_sees_and_ends_everybodys() {
+async fn admin_lists_and_ends_the_sessions_of_all_users() {
     let app = App::with_users().await;
     let (operator, viewer) = (app.logged_in("operator").await, app.logged_in("viewer").await);
     let token = app.token(Role::Admin, false).await;
-    let ask = async |method: Method, path: &str| {
+    let call = async |method: Method, path: &str| {
         Client::new()
             .request(method, app.url(&format!("/api/v1{path}")))
             .bearer_auth(&token)
@@ -54,44 +59,47 @@ async fn an_admin_sees_and_ends_everybodys() {
             .await
             .expect("answer")
     };
-    let all: Value = ask(Method::GET, "/sessions").await.json().await.expect("json");
-    assert_eq!(all.as_array().expect("rows").len(), 2, "{all}");
+    let sessions: Value = call(Method::GET, "/sessions").await.json().await.expect("json");
+    assert_eq!(sessions.as_array().expect("rows").len(), 2, "{sessions}");
     let user = app.user_id("operator").await;
-    let rows: Value = ask(Method::GET, &format!("/users/{user}/sessions")).await.json().await.expect("json");
+    let rows: Value = call(Method::GET, &format!("/users/{user}/sessions")).await.json().await.expect("json");
     let id = rows[0]["id"].as_str().expect("an id");
-    let other = app.user_id("viewer").await;
-    assert_eq!(ask(Method::DELETE, &format!("/users/{other}/sessions/{id}")).await.status(), StatusCode::NOT_FOUND);
-    assert_eq!(ask(Method::DELETE, &format!("/users/{user}/sessions/{id}")).await.status(), StatusCode::NO_CONTENT);
-    assert!(operator.who().await.is_none() && viewer.who().await.is_some());
-    assert_eq!(ask(Method::DELETE, &format!("/users/{other}/sessions")).await.status(), StatusCode::NO_CONTENT);
-    assert!(viewer.who().await.is_none());
-    let audit = app.audit().await;
+    let other_user = app.user_id("viewer").await;
+    assert_eq!(
+        call(Method::DELETE, &format!("/users/{other_user}/sessions/{id}")).await.status(),
+        StatusCode::NOT_FOUND
+    );
+    assert_eq!(call(Method::DELETE, &format!("/users/{user}/sessions/{id}")).await.status(), StatusCode::NO_CONTENT);
+    assert!(operator.user_name().await.is_none() && viewer.user_name().await.is_some());
+    assert_eq!(call(Method::DELETE, &format!("/users/{other_user}/sessions")).await.status(), StatusCode::NO_CONTENT);
+    assert!(viewer.user_name().await.is_none());
+    let audit = app.audit_log().await;
     assert!(audit.iter().any(|row| row.starts_with("session.end|ok|token:admin (admin)|operator|")), "{audit:?}");
     assert!(audit.iter().any(|row| row.starts_with("session.end_all|ok|token:admin (admin)|viewer|1")), "{audit:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_page_of_users_shows_an_admin_who_is_logged_in() {
+async fn users_page_shows_active_sessions_to_an_admin() {
     let app = App::with_users().await;
     let (admin, operator) = (app.logged_in("admin").await, app.logged_in("operator").await);
     let html = admin.page("/settings/users").await.text().await.expect("html");
     assert!(html.contains("Active sessions") && html.contains("All sessions"));
     let page: Value = admin.rpc("users", json!({})).await.json().await.expect("json");
-    let of = |name: &str| {
-        let all = page["sessions"].as_array().expect("sessions").iter();
-        let mine: Vec<Value> = all.filter(|row| row["name"] == name).cloned().collect();
-        assert_eq!(mine.len(), 1, "{page}");
-        mine[0].clone()
+    let session_of = |name: &str| {
+        let sessions = page["sessions"].as_array().expect("sessions").iter();
+        let matching: Vec<Value> = sessions.filter(|row| row["name"] == name).cloned().collect();
+        assert_eq!(matching.len(), 1, "{page}");
+        matching[0].clone()
     };
-    assert_eq!((&of("admin")["this"], &of("operator")["this"]), (&json!(true), &json!(false)));
-    let end = json!({"user": of("operator")["user"], "id": of("operator")["id"]});
+    assert_eq!((&session_of("admin")["this"], &session_of("operator")["this"]), (&json!(true), &json!(false)));
+    let end = json!({"user": session_of("operator")["user"], "id": session_of("operator")["id"]});
     assert_eq!(operator.rpc("end_session", end.clone()).await.status(), StatusCode::FORBIDDEN);
     assert_eq!(admin.rpc("end_session", end).await.status(), StatusCode::OK);
-    assert!(operator.who().await.is_none() && admin.who().await.is_some());
+    assert!(operator.user_name().await.is_none() && admin.user_name().await.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_invitation_is_renewed_and_withdrawn_and_a_deleted_user_is_out() {
+async fn invitation_is_renewed_or_withdrawn_and_a_deleted_user_loses_access() {
     let app = App::with_users().await;
     let admin = app.logged_in("admin").await;
     let invite = async || -> String {
@@ -113,62 +121,64 @@ async fn an_invitation_is_renewed_and_withdrawn_and_a_deleted_user_is_out() {
     let token = app.token(Role::Operator, false).await;
     let user = app.user_id("operator").await;
     assert_eq!(admin.rpc("delete_user", json!({"user": user})).await.status(), StatusCode::OK);
-    assert!(operator.who().await.is_none());
+    assert!(operator.user_name().await.is_none());
     let api = Client::new().get(app.url("/api/v1/hosts")).bearer_auth(token).send().await.expect("answer");
     assert_eq!(api.status(), StatusCode::UNAUTHORIZED);
-    let own = admin.rpc("delete_user", json!({"user": app.user_id("admin").await})).await;
-    assert_eq!(own.status(), StatusCode::CONFLICT);
-    let audit = app.audit().await;
+    let self_delete = admin.rpc("delete_user", json!({"user": app.user_id("admin").await})).await;
+    assert_eq!(self_delete.status(), StatusCode::CONFLICT);
+    let audit = app.audit_log().await;
     assert!(audit.iter().any(|row| row.starts_with("user.withdraw|ok|admin|nora")), "{audit:?}");
     assert!(audit.iter().any(|row| row.starts_with("user.delete|ok|admin|operator")), "{audit:?}");
 }
 
 /// What takes an admin away.
 #[derive(Clone, Copy, Debug)]
-enum Taking {
+enum AdminRemoval {
     Disable,
     Demote,
     Delete,
-    Reset,
+    ResetPassword,
 }
 
-async fn take(
+async fn remove_admin(
     console: &Console,
     permit: &Permit<act::ManageUsers>,
-    how: Taking,
+    removal: AdminRemoval,
     user: &UserId,
 ) -> Result<(), CoreError> {
-    match how {
-        Taking::Disable => console.auth.set_disabled(permit, user, true).await.map(drop),
-        Taking::Demote => console.auth.set_role(permit, user, Role::Viewer).await.map(drop),
-        Taking::Delete => console.auth.delete_user(permit, user).await,
-        Taking::Reset => console.auth.reset_password(permit, user).await.map(drop),
+    match removal {
+        AdminRemoval::Disable => console.auth.set_disabled(permit, user, true).await.map(drop),
+        AdminRemoval::Demote => console.auth.set_role(permit, user, Role::Viewer).await.map(drop),
+        AdminRemoval::Delete => console.auth.delete_user(permit, user).await,
+        AdminRemoval::ResetPassword => console.auth.reset_password(permit, user).await.map(drop),
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_admins_who_take_each_other_away_one_stays() {
-    for how in [Taking::Disable, Taking::Demote, Taking::Delete, Taking::Reset] {
+async fn concurrent_removal_of_two_admins_leaves_one() {
+    for removal in [AdminRemoval::Disable, AdminRemoval::Demote, AdminRemoval::Delete, AdminRemoval::ResetPassword] {
         let app = App::start().await;
         app.add_user("anna", Role::Admin).await;
         app.add_user("otto", Role::Admin).await;
         let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
         let (anna, otto) = (app.user_id("anna").await, app.user_id("otto").await);
-        let (one, other) =
-            tokio::join!(take(&app.console, &permit, how, &anna), take(&app.console, &permit, how, &otto));
-        assert_eq!(usize::from(one.is_ok()) + usize::from(other.is_ok()), 1, "{how:?}");
-        let refused = one.err().or(other.err()).expect("one was refused");
-        assert!(refused.to_string().contains("only admin"), "{refused}");
+        let (first, second) = tokio::join!(
+            remove_admin(&app.console, &permit, removal, &anna),
+            remove_admin(&app.console, &permit, removal, &otto)
+        );
+        assert_eq!(usize::from(first.is_ok()) + usize::from(second.is_ok()), 1, "{removal:?}");
+        let error = first.err().or(second.err()).expect("one was refused");
+        assert!(error.to_string().contains("only admin"), "{error}");
         let view = app.console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
         let users = app.console.auth.users(&view).await.expect("users");
         let admins = users.iter().filter(|user| user.role == Role::Admin && user.state == UserState::Active).count();
-        assert_eq!(admins, 1, "{how:?}");
+        assert_eq!(admins, 1, "{removal:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_of_wrong_logins_locks_out_nobody_elsewhere_and_nobody_for_ever() {
-    let app = App::with(|settings| settings.trusted_proxy = vec!["127.0.0.1".parse().expect("address")]).await;
+async fn login_flood_throttles_only_its_address_and_only_temporarily() {
+    let app = App::with_settings(|settings| settings.trusted_proxy = vec!["127.0.0.1".parse().expect("address")]).await;
     for role in Role::ALL {
         app.add_user(role.as_str(), role).await;
     }
@@ -177,16 +187,16 @@ async fn a_flood_of_wrong_logins_locks_out_nobody_elsewhere_and_nobody_for_ever(
         let request = request.header("accept", "application/json");
         request.json(&json!({"name": name, "password": password})).send().await.expect("answer").status()
     };
-    let mut slowed = 0;
+    let mut throttled = 0;
     for n in 0..200 {
         let name = ["admin", "operator", "viewer", "nobody"][n % 4];
         match log_in("203.0.113.9", name, "wrong password 1").await {
             StatusCode::UNAUTHORIZED => {}
-            StatusCode::TOO_MANY_REQUESTS => slowed += 1,
+            StatusCode::TOO_MANY_REQUESTS => throttled += 1,
             other => panic!("{other}"),
         }
     }
-    assert!(slowed > 150, "{slowed} of 200");
+    assert!(throttled > 150, "{throttled} of 200");
     assert_eq!(log_in("203.0.113.9", "admin", PASSWORD).await, StatusCode::TOO_MANY_REQUESTS);
     for name in ["admin", "operator", "viewer"] {
         assert_eq!(log_in("198.51.100.7", name, PASSWORD).await, StatusCode::OK, "{name} from elsewhere");
@@ -196,26 +206,26 @@ async fn a_flood_of_wrong_logins_locks_out_nobody_elsewhere_and_nobody_for_ever(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_hundred_wrong_logins_keep_nobody_else_out_who_comes_from_there() {
+async fn login_flood_for_one_user_spares_other_users_and_known_browsers() {
     let app = App::with_users().await;
-    let own = app.logged_in("admin").await;
-    assert_eq!(own.form("logout", &[]).await.status(), StatusCode::OK);
-    let (guesser, mut slowed) = (app.browser(), 0);
+    let known_browser = app.logged_in("admin").await;
+    assert_eq!(known_browser.form("logout", &[]).await.status(), StatusCode::OK);
+    let (guesser, mut throttled) = (app.browser(), 0);
     for _ in 0..200 {
         match guesser.log_in("admin", "wrong password 1").await.status() {
             StatusCode::UNAUTHORIZED => {}
-            StatusCode::TOO_MANY_REQUESTS => slowed += 1,
+            StatusCode::TOO_MANY_REQUESTS => throttled += 1,
             other => panic!("{other}"),
         }
     }
-    assert_eq!(slowed, 195);
+    assert_eq!(throttled, 195);
     for name in ["operator", "viewer"] {
         assert_eq!(app.browser().log_in(name, PASSWORD).await.status(), StatusCode::OK, "{name} from the same address");
     }
-    let locked = async || app.browser().log_in("admin", PASSWORD).await.status();
-    assert_eq!(locked().await, StatusCode::TOO_MANY_REQUESTS, "a stranger with that name waits");
+    let new_browser_login = async || app.browser().log_in("admin", PASSWORD).await.status();
+    assert_eq!(new_browser_login().await, StatusCode::TOO_MANY_REQUESTS, "a stranger with that name waits");
     assert_eq!(
-        own.log_in("admin", PASSWORD).await.status(),
+        known_browser.log_in("admin", PASSWORD).await.status(),
         StatusCode::OK,
         "the browser that admin had before does not"
     );
@@ -224,29 +234,29 @@ async fn two_hundred_wrong_logins_keep_nobody_else_out_who_comes_from_there() {
     let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
     app.console.auth.unlock_user(&permit, &app.user_id("admin").await).await.expect("unlocked");
     assert_eq!(app.browser().log_in("admin", "wrong password 1").await.status(), StatusCode::UNAUTHORIZED);
-    assert_eq!(locked().await, StatusCode::OK);
-    assert!(app.audit().await.iter().any(|row| row.starts_with("user.unlock|ok|cli|admin|")));
+    assert_eq!(new_browser_login().await, StatusCode::OK);
+    assert!(app.audit_log().await.iter().any(|row| row.starts_with("user.unlock|ok|cli|admin|")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_browser_that_is_known_is_slowed_by_its_own_tries_and_for_its_own_user() {
+async fn known_browser_has_its_own_login_limit_for_its_own_user_only() {
     let app = App::with_users().await;
-    let own = app.logged_in("operator").await;
-    assert_eq!(own.form("logout", &[]).await.status(), StatusCode::OK);
+    let known_browser = app.logged_in("operator").await;
+    assert_eq!(known_browser.form("logout", &[]).await.status(), StatusCode::OK);
     for _ in 0..5 {
-        assert_eq!(own.log_in("operator", "wrong password 1").await.status(), StatusCode::UNAUTHORIZED);
+        assert_eq!(known_browser.log_in("operator", "wrong password 1").await.status(), StatusCode::UNAUTHORIZED);
     }
-    assert_eq!(own.log_in("operator", PASSWORD).await.status(), StatusCode::TOO_MANY_REQUESTS);
+    assert_eq!(known_browser.log_in("operator", PASSWORD).await.status(), StatusCode::TOO_MANY_REQUESTS);
     assert_eq!(
         app.browser().log_in("operator", PASSWORD).await.status(),
         StatusCode::OK,
         "elsewhere nothing was tried"
     );
     for _ in 0..5 {
-        assert_eq!(own.log_in("admin", "wrong password 1").await.status(), StatusCode::UNAUTHORIZED);
+        assert_eq!(known_browser.log_in("admin", "wrong password 1").await.status(), StatusCode::UNAUTHORIZED);
     }
     assert_eq!(
-        own.log_in("admin", PASSWORD).await.status(),
+        known_browser.log_in("admin", PASSWORD).await.status(),
         StatusCode::TOO_MANY_REQUESTS,
         "it is a stranger to admin"
     );
@@ -258,40 +268,40 @@ async fn a_browser_that_is_known_is_slowed_by_its_own_tries_and_for_its_own_user
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_password_makes_strangers_of_all_browsers() {
-    const NEW: &str = "river glass mint oak";
+async fn password_change_invalidates_known_browsers() {
+    const NEW_PASSWORD: &str = "river glass mint oak";
     let app = App::with_users().await;
-    let before = app.logged_in("operator").await;
-    app.console.auth.set_password("operator", SecretString::from(NEW)).await.expect("changed");
+    let known_browser = app.logged_in("operator").await;
+    app.console.auth.set_password("operator", SecretString::from(NEW_PASSWORD)).await.expect("changed");
     for _ in 0..5 {
-        assert_eq!(before.log_in("operator", PASSWORD).await.status(), StatusCode::UNAUTHORIZED);
+        assert_eq!(known_browser.log_in("operator", PASSWORD).await.status(), StatusCode::UNAUTHORIZED);
     }
-    let stranger = app.browser().log_in("operator", NEW).await;
-    assert_eq!(stranger.status(), StatusCode::TOO_MANY_REQUESTS, "they were counted as what they are");
+    let new_browser_login = app.browser().log_in("operator", NEW_PASSWORD).await;
+    assert_eq!(new_browser_login.status(), StatusCode::TOO_MANY_REQUESTS, "they were counted as what they are");
 
     let (user, at) = (app.user_id("viewer").await, app.console.now());
-    let known = async |kept: Value| {
-        let text = app.console.auth.vouch("known", &kept).await.expect("signed");
+    let is_known = async |payload: Value| {
+        let text = app.console.auth.sign_cookie("known", &payload).await.expect("signed");
         app.console.auth.known_browser(&text).await.expect("read").is_some()
     };
-    assert!(known(json!({"user": user, "auth_epoch": 1, "id": "a", "at": at})).await);
+    assert!(is_known(json!({"user": user, "auth_epoch": 1, "id": "a", "at": at})).await);
     assert!(
-        !known(json!({"user": user, "id": "a", "at": at})).await,
+        !is_known(json!({"user": user, "id": "a", "at": at})).await,
         "as browsers kept it before there was an epoch in it"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_of_names_from_an_address_slows_nobody_who_comes_from_there() {
+async fn many_user_names_from_one_address_do_not_throttle_real_users() {
     let app = App::with_users().await;
     // More than one address had before all of its names were slowed, so many at a time as hashing keeps up with here.
     for round in 0..6 {
-        let tried = (0..8).map(|n| {
+        let attempts = (0..8).map(|n| {
             let browser = app.browser();
             async move { browser.log_in(&format!("user{round}{n}"), "wrong password 1").await.status() }
         });
-        let tried = futures::future::join_all(tried).await;
-        assert!(tried.iter().all(|status| *status == StatusCode::UNAUTHORIZED), "{tried:?}");
+        let attempts = futures::future::join_all(attempts).await;
+        assert!(attempts.iter().all(|status| *status == StatusCode::UNAUTHORIZED), "{attempts:?}");
     }
     for name in ["admin", "operator", "viewer"] {
         assert_eq!(app.browser().log_in(name, PASSWORD).await.status(), StatusCode::OK, "{name}");

@@ -8,7 +8,7 @@ use reqwest::{Client, StatusCode};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_database_that_somebody_holds_is_said_in_words_and_reading_goes_on() {
+async fn locked_database_rejects_writes_clearly_and_allows_reads() {
     let app = App::with_users().await;
     let token = app.token(Role::Admin, false).await;
     let client = Client::new();
@@ -21,18 +21,18 @@ async fn a_database_that_somebody_holds_is_said_in_words_and_reading_goes_on() {
     assert_eq!(list().await.status(), StatusCode::OK);
 
     let key = MasterKey::load_or_create(&app.data_dir(), None).expect("key");
-    let beside = Store::open(&app.data_dir(), key).await.expect("a second way in");
-    let held = beside.begin().await.expect("the database's one writer");
-    let refused = add().await;
-    assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(refused.headers()["content-type"], "application/problem+json");
-    let problem: Value = refused.json().await.expect("json");
+    let second_store = Store::open(&app.data_dir(), key).await.expect("a second way in");
+    let write_lock = second_store.begin().await.expect("the database's one writer");
+    let rejected = add().await;
+    assert_eq!(rejected.status(), StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(rejected.headers()["content-type"], "application/problem+json");
+    let problem: Value = rejected.json().await.expect("json");
     assert_eq!(problem["title"], "The database is busy; try again");
     assert_eq!((&problem["kind"], &problem["status"]), (&json!("unavailable"), &json!(503)));
     let read = list().await;
     assert_eq!(read.status(), StatusCode::OK);
     assert_eq!(read.json::<Value>().await.expect("json"), json!([]), "nothing of it was kept");
 
-    held.rollback().await.expect("given back");
+    write_lock.rollback().await.expect("given back");
     assert_eq!(add().await.status(), StatusCode::CREATED, "and trying again helps");
 }

@@ -12,7 +12,7 @@ use quorate_server::{serve, settings::Settings};
 use quorate_store::{MasterKey, Store};
 use quorate_testkit::{
     app::is_active,
-    etcd::{PATIENCE, VERSION, programs_for_console},
+    etcd::{SETTLE_TIMEOUT, VERSION, link_etcd_binaries},
     s3,
     until::until_some,
 };
@@ -33,52 +33,52 @@ pub struct App {
     pub clock: TestClock,
     pub address: SocketAddr,
     pub stop: CancellationToken,
-    pub served: JoinHandle<()>,
+    pub server_task: JoinHandle<()>,
     dir: TempDir,
 }
 
 impl App {
     /// A console without users.
     pub async fn start() -> Self {
-        Self::with(|_| {}).await
+        Self::with_settings(|_| {}).await
     }
 
     /// The same with other settings.
-    pub async fn with(change: impl FnOnce(&mut Settings)) -> Self {
+    pub async fn with_settings(configure: impl FnOnce(&mut Settings)) -> Self {
         let dir = tempfile::Builder::new().prefix("q").tempdir().expect("directory");
-        Self::open(dir, TestClock::default(), change).await
+        Self::open(dir, TestClock::default(), configure).await
     }
 
     /// A console on a data directory that may already have content.
-    pub async fn open(dir: TempDir, clock: TestClock, change: impl FnOnce(&mut Settings)) -> Self {
+    pub async fn open(dir: TempDir, clock: TestClock, configure: impl FnOnce(&mut Settings)) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
         let address = listener.local_addr().expect("address");
         let mut settings = Settings { data_dir: dir.path().to_owned(), listen: address, ..Settings::default() };
-        change(&mut settings);
+        configure(&mut settings);
         let key = MasterKey::load_or_create(dir.path(), None).expect("key");
         let store = Store::open(dir.path(), key).await.expect("store");
         let shared: Arc<dyn Clock> = Arc::new(clock.clone());
-        programs_for_console(dir.path(), VERSION);
+        link_etcd_binaries(dir.path(), VERSION);
         let mut config = Config::new(dir.path().to_owned());
         // Tests must not download releases from the internet.
         config.etcd_download_url = "http://127.0.0.1:1".into();
         config.audit_sinks = settings.audit_sinks().expect("sinks");
         // Only keys in the environment, so that no test contacts a metadata service.
         let environment = [
-            ("AWS_ACCESS_KEY_ID", s3::ID),
-            ("AWS_SECRET_ACCESS_KEY", s3::SECRET),
+            ("AWS_ACCESS_KEY_ID", s3::ACCESS_KEY_ID),
+            ("AWS_SECRET_ACCESS_KEY", s3::SECRET_ACCESS_KEY),
             ("AWS_EC2_METADATA_DISABLED", "true"),
         ];
         let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned()));
         config.aws_chain = AwsChain::new(&settings.aws_credential_buckets, environment.into());
         let console = Console::new(store, shared, config);
-        console.bring_up().await.expect("console");
+        console.start().await.expect("console");
         let stop = CancellationToken::new();
-        let (served_console, served_stop) = (console.clone(), stop.clone());
-        let served = tokio::spawn(async move {
-            serve::run(listener, served_console, &settings, served_stop).await.expect("serve");
+        let (server_console, server_stop) = (console.clone(), stop.clone());
+        let server_task = tokio::spawn(async move {
+            serve::run(listener, server_console, &settings, server_stop).await.expect("serve");
         });
-        Self { console, clock, address, stop, served, dir }
+        Self { console, clock, address, stop, server_task, dir }
     }
 
     /// A console with a user of each role, named by it.
@@ -108,9 +108,9 @@ impl App {
 
     /// A token made by the command line for the user named as `role`.
     pub async fn token(&self, role: Role, destructive: bool) -> String {
-        let wanted = CreateToken { destructive, ..CreateToken::new(role.as_str(), role) };
-        let made = self.console.auth.create_token_for(Some(role.as_str()), wanted).await;
-        made.expect("token").1.expose_secret().to_owned()
+        let new_token = CreateToken { destructive, ..CreateToken::new(role.as_str(), role) };
+        let created = self.console.auth.create_token_for(Some(role.as_str()), new_token).await;
+        created.expect("token").1.expose_secret().to_owned()
     }
 
     pub fn url(&self, path: &str) -> String {
@@ -123,13 +123,13 @@ impl App {
         if !body.is_null() {
             request = request.json(&body);
         }
-        outcome(request).await
+        send_json(request).await
     }
 
     /// Waits until an operation is done. Fails at once, with the reason, if it pauses or ends in another state.
-    pub async fn done(&self, token: &str, operation: &str) {
+    pub async fn wait_until_done(&self, token: &str, operation: &str) {
         let path = format!("/operations/{operation}");
-        let summary = until_some(PATIENCE, "the operation pauses or ends", async || {
+        let summary = until_some(SETTLE_TIMEOUT, "the operation pauses or ends", async || {
             let (_, detail) = self.api(token, Method::GET, &path, Value::Null).await;
             (!is_active(&detail)).then(|| detail["summary"].clone())
         })
@@ -138,7 +138,7 @@ impl App {
     }
 
     /// Another way into its database, as the command line has one.
-    pub async fn beside(&self) -> Store {
+    pub async fn open_store(&self) -> Store {
         let key = MasterKey::load_or_create(self.dir.path(), None).expect("key");
         Store::open(self.dir.path(), key).await.expect("store")
     }
@@ -162,7 +162,7 @@ impl App {
     }
 
     /// All audit rows as text, newest first.
-    pub async fn audit(&self) -> Vec<String> {
+    pub async fn audit_log(&self) -> Vec<String> {
         let token = self.token(Role::Admin, false).await;
         let response = Client::new().get(self.url("/api/v1/audit?limit=1000")).bearer_auth(token).send().await;
         let page: Value = response.expect("audit").json().await.expect("json");
@@ -197,7 +197,7 @@ impl Browser<'_> {
     }
 
     /// A page load that another site sent here.
-    pub async fn come_back(&self, url: &str) -> Response {
+    pub async fn cross_site_get(&self, url: &str) -> Response {
         let request = self.client.get(url).header("accept", "text/html").header("sec-fetch-site", "cross-site");
         request.send().await.expect(url)
     }
@@ -221,7 +221,7 @@ impl Browser<'_> {
     }
 
     /// The name the console has this browser under; none when it is not logged in.
-    pub async fn who(&self) -> Option<String> {
+    pub async fn user_name(&self) -> Option<String> {
         let response = self.rpc("session", serde_json::json!({})).await;
         let session: Value = response.json().await.expect("session");
         session["name"].as_str().map(str::to_owned)
@@ -236,18 +236,18 @@ impl Browser<'_> {
 }
 
 /// Status and JSON of an answer; null when it is none.
-pub async fn outcome(request: RequestBuilder) -> (StatusCode, Value) {
+pub async fn send_json(request: RequestBuilder) -> (StatusCode, Value) {
     let response = request.send().await.expect("an answer");
     (response.status(), response.json().await.unwrap_or(Value::Null))
 }
 
 /// Polls `what` until it holds. A busy machine is no failure, so the deadline is generous.
-pub async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> F) {
+pub async fn until<F: Future<Output = bool>>(description: &str, mut condition: impl FnMut() -> F) {
     let wait = async {
         let mut tick = tokio::time::interval(Duration::from_millis(20));
-        while !holds().await {
+        while !condition().await {
             tick.tick().await;
         }
     };
-    assert!(tokio::time::timeout(PATIENCE, wait).await.is_ok(), "not in time: {what}");
+    assert!(tokio::time::timeout(SETTLE_TIMEOUT, wait).await.is_ok(), "not in time: {description}");
 }

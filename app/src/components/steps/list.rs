@@ -1,9 +1,9 @@
 //! The numbered list of steps: the same in a review and while it runs.
 
-use super::{RunSignals, counted, step_words, times};
+use super::{OperationSignals, latest_progress, step_label, step_times};
 use crate::{
     clock::Clock,
-    components::{badge::badge, effects::effects_fold, keyed::keyed},
+    components::{badge::badge, effects::effect_list, keyed::keyed},
     data::{Boxed, memo},
     format,
 };
@@ -14,7 +14,7 @@ use quorate_domain::{
 };
 
 /// The list; with `run`, each step shows its state, time and output.
-pub(crate) fn step_list(plan: &PlanView, run: Option<&RunSignals>) -> AnyView {
+pub(crate) fn step_list(plan: &PlanView, run: Option<&OperationSignals>) -> AnyView {
     let steps = plan
         .steps
         .iter()
@@ -24,19 +24,19 @@ pub(crate) fn step_list(plan: &PlanView, run: Option<&RunSignals>) -> AnyView {
     view! { <ol class="steps" aria-label="Steps">{steps}</ol> }.boxed()
 }
 
-fn step_row(step: &PlanStep, index: usize, no_return: bool, run: Option<&RunSignals>) -> AnyView {
-    let progress = run.map(|run| progress(run, index));
-    let far = run.and_then(|run| Some(how_far(*run.output.get(index)?, run.clone(), index)));
+fn step_row(step: &PlanStep, index: usize, no_return: bool, run: Option<&OperationSignals>) -> AnyView {
+    let progress = run.map(|run| state_and_duration(run, index));
+    let bar = run.and_then(|run| Some(progress_bar(*run.output.get(index)?, run.clone(), index)));
     let output = run.and_then(|run| Some(output_box(*run.output.get(index)?, run.clone(), index)));
-    let undo = if run.is_none() { effects_fold("Rollback", &step.undo) } else { ().into_any() };
+    let undo = if run.is_none() { effect_list("Rollback", &step.undo) } else { ().into_any() };
     let no_return = no_return
         .then(|| view! { <p class="no-return">"Point of no return: rollback is not available from here on"</p> });
-    let waits = step.waits.as_ref().map(|question| {
-        let words = format!("The operation waits here until a user selects “{}”", question.label);
-        view! { <li class="steps-mark"><p class="steps-wait">{words}</p></li> }.boxed()
+    let wait_marker = step.confirmation.as_ref().map(|question| {
+        let message = format!("The operation waits here until a user selects “{}”", question.label);
+        view! { <li class="steps-mark"><p class="steps-wait">{message}</p></li> }.boxed()
     });
     view! {
-        {waits}
+        {wait_marker}
         {no_return.map(|text| view! { <li class="steps-mark">{text}</li> })}
         <li class="step" id=format!("step-{}", step.index + 1)>
             <span class="step-number" aria-hidden="true">{(step.index + 1).to_string()}</span>
@@ -46,8 +46,8 @@ fn step_row(step: &PlanStep, index: usize, no_return: bool, run: Option<&RunSign
                     {targets(&step.title, &step.targets).map(|names| view! { <span class="step-targets">{names}</span> })}
                     {progress}
                 </div>
-                {far}
-                {effects_fold("Details", &step.effects)}
+                {bar}
+                {effect_list("Details", &step.effects)}
                 {undo}
                 {output}
             </div>
@@ -63,38 +63,38 @@ fn targets(title: &str, targets: &[String]) -> Option<String> {
     (!targets.iter().all(named)).then(|| targets.join(", "))
 }
 
-fn progress(run: &RunSignals, index: usize) -> AnyView {
+fn state_and_duration(run: &OperationSignals, index: usize) -> AnyView {
     let clock = Clock::get();
     let run = run.run;
     let state = memo(move || run.with(|r| r.detail.steps.get(index).copied().unwrap_or_default()));
-    let span = memo(move || run.with(|r| times(&r.detail.log, u32::try_from(index).unwrap_or(u32::MAX))));
-    let took = move || {
+    let span = memo(move || run.with(|r| step_times(&r.detail.log, u32::try_from(index).unwrap_or(u32::MAX))));
+    let duration = move || {
         span.get().map(|(from, to)| match to {
             Some(to) => format::duration(to.since(from)),
             None => format::duration(clock.now().since(from)),
         })
     };
-    let shown = move || {
-        let (tone, word) = step_words(state.get());
-        badge(tone, word.to_owned())
+    let state_badge = move || {
+        let (tone, label) = step_label(state.get());
+        badge(tone, label.to_owned())
     };
-    view! { <span class="step-state">{move || shown()}</span> <span class="step-time">{move || took()}</span> }.boxed()
+    view! { <span class="step-state">{move || state_badge()}</span> <span class="step-time">{move || duration()}</span> }.boxed()
 }
 
 /// A bar for a step that says how far it is.
-fn how_far(lines: RwSignal<Vec<OutputLine>>, run: RunSignals, index: usize) -> AnyView {
+fn progress_bar(lines: RwSignal<Vec<OutputLine>>, run: OperationSignals, index: usize) -> AnyView {
     let run = run.run;
-    let counted = memo(move || {
+    let report = memo(move || {
         let state = run.with(|r| r.detail.steps.get(index).copied().unwrap_or_default());
-        let runs = matches!(state, StepState::Running | StepState::Undoing);
-        if runs { lines.with(|lines| counted(lines)) } else { None }
+        let is_running = matches!(state, StepState::Running | StepState::Undoing);
+        if is_running { lines.with(|lines| latest_progress(lines)) } else { None }
     });
     let bar = move || {
-        counted.get().map(|counted| {
+        report.get().map(|report| {
             view! {
                 <div class="step-far">
-                    <progress value=counted.done.to_string() max=counted.of.to_string() aria-label="Step progress"></progress>
-                    <span>{counted.to_string()}</span>
+                    <progress value=report.done.to_string() max=report.total.to_string() aria-label="Step progress"></progress>
+                    <span>{report.to_string()}</span>
                 </div>
             }
             .boxed()
@@ -103,10 +103,10 @@ fn how_far(lines: RwSignal<Vec<OutputLine>>, run: RunSignals, index: usize) -> A
     view! { {move || bar()} }.into_any()
 }
 
-fn output_box(lines: RwSignal<Vec<OutputLine>>, run: RunSignals, index: usize) -> AnyView {
+fn output_box(lines: RwSignal<Vec<OutputLine>>, run: OperationSignals, index: usize) -> AnyView {
     let run = run.run;
     // Open by itself where a person looks: at the step that runs or failed.
-    let lively = memo(move || {
+    let expanded = memo(move || {
         run.with(|r| {
             matches!(
                 r.detail.steps.get(index),
@@ -116,7 +116,7 @@ fn output_box(lines: RwSignal<Vec<OutputLine>>, run: RunSignals, index: usize) -
     });
     let count = memo(move || lines.with(Vec::len));
     view! {
-        <details class="output" class:output-empty=move || count.get() == 0 open=move || lively.get()>
+        <details class="output" class:output-empty=move || count.get() == 0 open=move || expanded.get()>
             <summary>"Output"<span class="muted">{move || format::plural(count.get(), "line")}</span></summary>
             <div class="output-lines" role="log" tabindex="0" aria-label="Output">
                 {keyed(move || lines.get(), |line| line.seq.to_string(), output_line)}
@@ -135,13 +135,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_that_the_title_has_is_not_said_again() {
-        let of =
+    fn omits_targets_that_the_title_names() {
+        let targets_for =
             |title, names: &[&str]| targets(title, &names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
-        assert_eq!(of("Restart lab5", &["lab5"]), None);
-        assert_eq!(of("Start a temporary etcd on a copy of lab1's data", &["lab1"]), None);
-        assert_eq!(of("Restart lab50", &["lab5"]).as_deref(), Some("lab5"));
-        assert_eq!(of("etcd removes lab3", &["demo"]).as_deref(), Some("demo"));
-        assert_eq!(of("Start lab1", &["lab1", "lab2"]).as_deref(), Some("lab1, lab2"));
+        assert_eq!(targets_for("Restart lab5", &["lab5"]), None);
+        assert_eq!(targets_for("Start a temporary etcd on a copy of lab1's data", &["lab1"]), None);
+        assert_eq!(targets_for("Restart lab50", &["lab5"]).as_deref(), Some("lab5"));
+        assert_eq!(targets_for("etcd removes lab3", &["demo"]).as_deref(), Some("demo"));
+        assert_eq!(targets_for("Start lab1", &["lab1", "lab2"]).as_deref(), Some("lab1, lab2"));
     }
 }

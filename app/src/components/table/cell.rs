@@ -36,7 +36,7 @@ pub(crate) enum Cell {
     /// A link with words below it.
     LinkNote { href: String, text: String, note: String },
     /// A place of this site with words below it and what people noted about it: a state, and labels.
-    Noted { href: String, text: String, note: String, state: Option<String>, labels: Vec<String> },
+    AnnotatedLink { href: String, text: String, note: String, state: Option<String>, labels: Vec<String> },
     /// An id, copied by a press.
     Id(String),
     /// A number as shown and as sorted.
@@ -81,7 +81,7 @@ impl Cell {
             | Self::Number { text, .. }
             | Self::Badge { text, .. }
             | Self::Meter { text, .. } => text.clone(),
-            Self::LinkNote { text, note, .. } | Self::Noted { text, note, .. } => format!("{text} {note}"),
+            Self::LinkNote { text, note, .. } | Self::AnnotatedLink { text, note, .. } => format!("{text} {note}"),
             Self::Age(at) | Self::Ago(at) | Self::Until(at) => at.to_utc_text(),
             Self::AgoNote { at, note } => format!("{} {note}", at.to_utc_text()),
         }
@@ -98,12 +98,12 @@ impl Cell {
                 Self::Number { value: b, .. } | Self::Meter { value: b, .. },
             ) => a.cmp(b),
             (Self::Badge { tone: a, text: x }, Self::Badge { tone: b, text: y }) => a.cmp(b).then_with(|| x.cmp(y)),
-            (a, b) if a.moment().is_some() && b.moment().is_some() => a.moment().cmp(&b.moment()),
-            (a, b) => natural(&a.search_text(), &b.search_text()),
+            (a, b) if a.timestamp().is_some() && b.timestamp().is_some() => a.timestamp().cmp(&b.timestamp()),
+            (a, b) => natural_cmp(&a.search_text(), &b.search_text()),
         }
     }
 
-    fn moment(&self) -> Option<Timestamp> {
+    fn timestamp(&self) -> Option<Timestamp> {
         match self {
             Self::Age(at) | Self::Ago(at) | Self::Until(at) | Self::AgoNote { at, .. } => Some(*at),
             _ => None,
@@ -116,7 +116,7 @@ impl Cell {
     }
 
     /// The cell; `press` is what its buttons do, with the row's key.
-    pub(crate) fn view_with(self, press: Option<(Callback<(String, &'static str)>, String)>) -> AnyView {
+    pub(crate) fn view_with(self, handler: Option<(Callback<(String, &'static str)>, String)>) -> AnyView {
         match self {
             Self::Empty => view! { <span class="muted" aria-label="none">"–"</span> }.boxed(),
             Self::Text(text) | Self::Number { text, .. } => text.into_any(),
@@ -126,7 +126,7 @@ impl Cell {
             Self::LinkNote { href, text, note } => {
                 view! { <a href=href>{text}</a> <span class="cell-note">{note}</span> }.boxed()
             }
-            Self::Noted { href, text, note, state, labels } => noted(href, text, note, state, labels),
+            Self::AnnotatedLink { href, text, note, state, labels } => annotated_link(href, text, note, state, labels),
             Self::Id(id) => copy_id(id),
             Self::Badge { tone, text } => badge(tone, text),
             Self::Age(at) => time::age(at),
@@ -140,14 +140,14 @@ impl Cell {
             Self::Meter { value, max, text } => meter(value, max, text),
             Self::Actions(actions) => actions
                 .into_iter()
-                .filter_map(|action| press.clone().map(|press| action_button(action, press)))
+                .filter_map(|action| handler.clone().map(|handler| action_button(action, handler)))
                 .collect_view()
                 .into_any(),
         }
     }
 }
 
-fn noted(href: String, text: String, note: String, state: Option<String>, labels: Vec<String>) -> AnyView {
+fn annotated_link(href: String, text: String, note: String, state: Option<String>, labels: Vec<String>) -> AnyView {
     let note = (!note.is_empty()).then(|| view! { <span class="cell-note">{note}</span> }.boxed());
     let state = state.map(|state| badge(Tone::Info, state));
     let labels = labels.into_iter().map(|label| view! { <span class="label">{label}</span> }.boxed()).collect_view();
@@ -176,7 +176,7 @@ fn action_button(action: RowAction, (on_action, key): (Callback<(String, &'stati
 }
 
 /// `lab2` before `lab10`: runs of digits compare as numbers, letters without case.
-fn natural(a: &str, b: &str) -> Ordering {
+fn natural_cmp(a: &str, b: &str) -> Ordering {
     let (mut a, mut b) = (a.chars().peekable(), b.chars().peekable());
     loop {
         match (a.peek().copied(), b.peek().copied()) {
@@ -184,7 +184,7 @@ fn natural(a: &str, b: &str) -> Ordering {
             (None, _) => return Ordering::Less,
             (_, None) => return Ordering::Greater,
             (Some(x), Some(y)) if x.is_ascii_digit() && y.is_ascii_digit() => {
-                let order = number(&mut a).cmp(&number(&mut b));
+                let order = take_number(&mut a).cmp(&take_number(&mut b));
                 if order != Ordering::Equal {
                     return order;
                 }
@@ -201,7 +201,7 @@ fn natural(a: &str, b: &str) -> Ordering {
     }
 }
 
-fn number(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> u128 {
+fn take_number(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> u128 {
     let mut value = 0u128;
     while let Some(digit) = chars.peek().and_then(|c| c.to_digit(10)) {
         value = value.saturating_mul(10).saturating_add(digit.into());
@@ -215,10 +215,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_with_numbers_are_counted_not_spelled() {
-        assert_eq!(natural("lab2", "lab10"), Ordering::Less);
-        assert_eq!(natural("10.77.0.9", "10.77.0.11"), Ordering::Less);
-        assert_eq!(natural("A", "a"), Ordering::Equal);
-        assert_eq!(natural("a", "ab"), Ordering::Less);
+    fn compares_digit_runs_as_numbers() {
+        assert_eq!(natural_cmp("lab2", "lab10"), Ordering::Less);
+        assert_eq!(natural_cmp("10.77.0.9", "10.77.0.11"), Ordering::Less);
+        assert_eq!(natural_cmp("A", "a"), Ordering::Equal);
+        assert_eq!(natural_cmp("a", "ab"), Ordering::Less);
     }
 }

@@ -1,15 +1,15 @@
 //! What can be done with a snapshot: a dialog with one line each, which says what it does, or why it is not possible. Invariant: what
 //! cannot be taken back is asked once more; who may not do a thing is not offered it.
 
-use super::drill_place::Place;
+use super::drill_host::DrillHostSelect;
 use crate::{
     components::{
-        button::{Button, Look},
-        dialog::{Dialog, open_while},
+        button::{Button, ButtonVariant},
+        confirm::ConfirmDialog,
+        dialog::{Dialog, open_while_some},
         field::CheckBox,
         icon::Icon,
         problem::ProblemBox,
-        sure::Sure,
         table::RowAction,
         task::Task,
         toast::Toasts,
@@ -28,41 +28,43 @@ use web_sys::HtmlElement;
 
 /// What an offer does.
 #[derive(Clone, Debug, PartialEq)]
-enum Does {
+enum SnapshotAction {
     /// It leads to a page.
-    Go(String),
+    Navigate(String),
     /// It brings a file.
-    Save(String),
+    Download(String),
     Drill,
     /// It is read again.
-    Check,
+    Verify,
     Protect(bool),
     Delete,
     /// It is not possible; the words say why.
-    Nothing,
+    Unavailable,
 }
 
 /// One line.
 #[derive(Clone, Debug, PartialEq)]
-struct Offer {
+struct ActionItem {
     label: &'static str,
-    words: String,
-    does: Does,
-    needs: Action,
+    description: String,
+    action: SnapshotAction,
+    permission: Action,
 }
 
 /// Whether the console can read what is in it.
-fn readable(snapshot: &Snapshot, vault: Option<&Vault>) -> bool {
+fn is_readable(snapshot: &Snapshot, vault: Option<&Vault>) -> bool {
     !snapshot.encrypted || vault.is_some_and(|vault| vault.has_identity)
 }
 
-fn offers(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<Offer> {
-    let mut all = Vec::new();
-    let mut offer = |label, words: String, does, needs| all.push(Offer { label, words, does, needs });
-    let opens = |does| if readable(snapshot, vault) { does } else { Does::Nothing };
-    let or_sealed = |words: String| {
-        if readable(snapshot, vault) {
-            words
+fn action_items(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<ActionItem> {
+    let mut items = Vec::new();
+    let mut add = |label, description: String, action, permission| {
+        items.push(ActionItem { label, description, action, permission })
+    };
+    let if_readable = |action| if is_readable(snapshot, vault) { action } else { SnapshotAction::Unavailable };
+    let or_encrypted_hint = |description: String| {
+        if is_readable(snapshot, vault) {
+            description
         } else {
             "The snapshot is encrypted. Add the age identity to its backup storage first".into()
         }
@@ -70,60 +72,82 @@ fn offers(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<Offer> {
     if snapshot.is_good() {
         let kind = if snapshot.encrypted { "encrypted with age" } else { "contains all secrets of the cluster" };
         let size = format::bytes(snapshot.bytes.0);
-        let words = format!("{size}, {kind}. Interrupted downloads can be resumed");
-        offer("Download", words, Does::Save(routes::snapshot_file(&snapshot.id)), Action::ReadSnapshots);
-        let words = or_sealed("Browse and search the snapshot (read-only), and restore individual keys".into());
-        offer("Open", words, opens(Does::Go(routes::snapshot_keys(&snapshot.id))), Action::ReadSnapshots);
-        let words = or_sealed("Restore into a temporary etcd and verify the key count and checksum".into());
-        offer("Run restore drill", words, opens(Does::Drill), Action::TakeSnapshots);
+        let description = format!("{size}, {kind}. Interrupted downloads can be resumed");
+        add(
+            "Download",
+            description,
+            SnapshotAction::Download(routes::snapshot_file(&snapshot.id)),
+            Action::ReadSnapshots,
+        );
+        let description =
+            or_encrypted_hint("Browse and search the snapshot (read-only), and restore individual keys".into());
+        add(
+            "Open",
+            description,
+            if_readable(SnapshotAction::Navigate(routes::snapshot_keys(&snapshot.id))),
+            Action::ReadSnapshots,
+        );
+        let description =
+            or_encrypted_hint("Restore into a temporary etcd and verify the key count and checksum".into());
+        add("Run restore drill", description, if_readable(SnapshotAction::Drill), Action::TakeSnapshots);
         if let Some(cluster) = &snapshot.cluster {
-            let words = or_sealed(format!("Replace all data in {}. This causes an outage", snapshot.cluster_name));
-            let to = Does::Go(routes::restore_in_place(cluster, &snapshot.id));
-            offer("Restore…", words, opens(to), Action::RunDangerous);
+            let description =
+                or_encrypted_hint(format!("Replace all data in {}. This causes an outage", snapshot.cluster_name));
+            let navigate = SnapshotAction::Navigate(routes::restore_in_place(cluster, &snapshot.id));
+            add("Restore…", description, if_readable(navigate), Action::RunDangerous);
         }
-        let words = or_sealed("Create a cluster of any size from this snapshot on other hosts".into());
-        let to = Does::Go(routes::restore_new(&snapshot.id));
-        offer("Restore to new cluster…", words, opens(to), Action::RunDangerous);
+        let description = or_encrypted_hint("Create a cluster of any size from this snapshot on other hosts".into());
+        let navigate = SnapshotAction::Navigate(routes::restore_new(&snapshot.id));
+        add("Restore to new cluster…", description, if_readable(navigate), Action::RunDangerous);
     }
     if snapshot.state == SnapshotState::Failed {
-        let words =
-            or_sealed("Read the file from backup storage again, and mark the snapshot as good if it is intact".into());
-        offer("Verify again", words, opens(Does::Check), Action::ManageSnapshots);
+        let description = or_encrypted_hint(
+            "Read the file from backup storage again, and mark the snapshot as good if it is intact".into(),
+        );
+        add("Verify again", description, if_readable(SnapshotAction::Verify), Action::ManageSnapshots);
     }
     if snapshot.state != SnapshotState::Taking {
         if snapshot.protected {
-            let words = "Allow retention and users to delete this snapshot".into();
-            offer("Unprotect", words, Does::Protect(false), Action::ManageSnapshots);
-            let words = "The snapshot is protected. Unprotect it first".into();
-            offer("Delete…", words, Does::Nothing, Action::ManageSnapshots);
+            let description = "Allow retention and users to delete this snapshot".into();
+            add("Unprotect", description, SnapshotAction::Protect(false), Action::ManageSnapshots);
+            let description = "The snapshot is protected. Unprotect it first".into();
+            add("Delete…", description, SnapshotAction::Unavailable, Action::ManageSnapshots);
         } else {
             if snapshot.is_good() {
-                let words = "Prevent retention and users from deleting this snapshot".into();
-                offer("Protect", words, Does::Protect(true), Action::ManageSnapshots);
+                let description = "Prevent retention and users from deleting this snapshot".into();
+                add("Protect", description, SnapshotAction::Protect(true), Action::ManageSnapshots);
             }
-            let words = "Permanently delete the snapshot, its manifest and its configuration files".into();
-            offer("Delete…", words, Does::Delete, Action::ManageSnapshots);
+            let description = "Permanently delete the snapshot, its manifest and its configuration files".into();
+            add("Delete…", description, SnapshotAction::Delete, Action::ManageSnapshots);
         }
     }
-    all
+    items
 }
 
 /// Whether there is anything that this user may do with it.
-pub(super) fn any(snapshot: &Snapshot) -> bool {
+pub(super) fn has_actions(snapshot: &Snapshot) -> bool {
     let session = Session::get();
-    offers(snapshot, None).iter().any(|offer| session.may_in(snapshot.cluster.as_ref(), offer.needs))
+    action_items(snapshot, None).iter().any(|item| session.can_in(snapshot.cluster.as_ref(), item.permission))
 }
 
 /// The actions that are shown directly in a snapshot's table row.
-pub(super) fn shortcuts(snapshot: &Snapshot, vault: Option<&Vault>, may: impl Fn(Action) -> bool) -> Vec<RowAction> {
-    let mut all = Vec::new();
-    if snapshot.is_good() && may(Action::ReadSnapshots) {
-        all.push(RowAction { id: "download", label: "Download" });
+pub(super) fn shortcuts(
+    snapshot: &Snapshot,
+    vault: Option<&Vault>,
+    is_allowed: impl Fn(Action) -> bool,
+) -> Vec<RowAction> {
+    let mut actions = Vec::new();
+    if snapshot.is_good() && is_allowed(Action::ReadSnapshots) {
+        actions.push(RowAction { id: "download", label: "Download" });
     }
-    if snapshot.is_good() && !snapshot.refused && readable(snapshot, vault) && may(Action::RunDangerous) {
-        all.push(RowAction { id: "restore", label: "Restore…" });
+    if snapshot.is_good()
+        && !snapshot.rejected_by_etcd
+        && is_readable(snapshot, vault)
+        && is_allowed(Action::RunDangerous)
+    {
+        actions.push(RowAction { id: "restore", label: "Restore…" });
     }
-    all
+    actions
 }
 
 /// The wizard for an in-place restore, or for a new cluster if the snapshot belongs to none.
@@ -144,28 +168,28 @@ pub(super) fn download(id: &SnapshotId) {
 
 /// The state of the dialogs.
 #[derive(Clone, Copy)]
-pub(super) struct Actions {
+pub(super) struct SnapshotDialogs {
     /// The snapshot whose dialog is open.
-    pub(super) chosen: RwSignal<Option<SnapshotId>>,
+    pub(super) selected: RwSignal<Option<SnapshotId>>,
     /// The one that is about to be deleted.
     deleting: RwSignal<Option<Snapshot>>,
     /// Its vault is gone for good.
-    forget: RwSignal<bool>,
+    record_only: RwSignal<bool>,
     /// Where a drill is to be made.
-    place: Place,
-    all: RwSignal<Vec<Snapshot>>,
+    drill_host: DrillHostSelect,
+    snapshots: RwSignal<Vec<Snapshot>>,
     vaults: RwSignal<Vec<Vault>>,
     /// A request from the list of offers; deleting has one of its own.
     task: Task,
     toasts: Toasts,
 }
 
-impl Actions {
+impl SnapshotDialogs {
     /// For the snapshots of a list; what a request changed is changed there.
-    pub(super) fn new(all: RwSignal<Vec<Snapshot>>, vaults: RwSignal<Vec<Vault>>) -> Self {
-        let (chosen, deleting) = (RwSignal::new(None), RwSignal::new(None));
-        let (forget, place, task) = (RwSignal::new(false), Place::new(None), Task::new());
-        Self { chosen, deleting, forget, place, all, vaults, task, toasts: Toasts::get() }
+    pub(super) fn new(snapshots: RwSignal<Vec<Snapshot>>, vaults: RwSignal<Vec<Vault>>) -> Self {
+        let (selected, deleting) = (RwSignal::new(None), RwSignal::new(None));
+        let (record_only, drill_host, task) = (RwSignal::new(false), DrillHostSelect::new(None), Task::new());
+        Self { selected, deleting, record_only, drill_host, snapshots, vaults, task, toasts: Toasts::get() }
     }
 
     /// Ends one that is being taken, or brought.
@@ -174,7 +198,7 @@ impl Actions {
             let id = id.clone();
             async move {
                 rpc::snapshots::cancel_snapshot(id).await?;
-                self.toasts.say("Cancelling the snapshot. Partial data is deleted");
+                self.toasts.show("Cancelling the snapshot. Partial data is deleted");
                 Ok(())
             }
         });
@@ -182,138 +206,140 @@ impl Actions {
 
     /// The dialogs, and what went wrong outside of them.
     pub(super) fn view(self) -> AnyView {
-        let open = open_while(self.chosen);
-        let shown = memo(move || {
-            let id = self.chosen.get()?;
-            self.all.with(|all| all.iter().find(|snapshot| snapshot.id == id).cloned())
+        let open = open_while_some(self.selected);
+        let selected_snapshot = memo(move || {
+            let id = self.selected.get()?;
+            self.snapshots.with(|snapshots| snapshots.iter().find(|snapshot| snapshot.id == id).cloned())
         });
-        let title = Signal::derive(move || shown.with(|s| s.as_ref().map_or(String::new(), |s| s.name.clone())));
-        let general = self.task.general();
-        let outside = Signal::derive(move || general.get().filter(|_| !open.get()));
+        let title =
+            Signal::derive(move || selected_snapshot.with(|s| s.as_ref().map_or(String::new(), |s| s.name.clone())));
+        let general_error = self.task.general_error();
+        let page_error = Signal::derive(move || general_error.get().filter(|_| !open.get()));
         view! {
-            <ProblemBox problem=outside/>
+            <ProblemBox problem=page_error/>
             <Dialog open=open title=title>
-                {move || shown.get().map(|snapshot| self.list(&snapshot))}
-                <ProblemBox problem=general/>
+                {move || selected_snapshot.get().map(|snapshot| self.action_list(&snapshot))}
+                <ProblemBox problem=general_error/>
                 <div class="form-actions">
-                    <Button label="Close" on_press=Callback::new(move |()| self.chosen.set(None))/>
+                    <Button label="Close" on_press=Callback::new(move |()| self.selected.set(None))/>
                 </div>
             </Dialog>
-            {self.sure()}
+            {self.delete_dialog()}
         }
         .boxed()
     }
 
     /// What can be done with one of them.
-    pub(super) fn list(self, snapshot: &Snapshot) -> AnyView {
+    pub(super) fn action_list(self, snapshot: &Snapshot) -> AnyView {
         let session = Session::get();
-        let offers = self.vaults.with(|all| offers(snapshot, all.iter().find(|vault| vault.id == snapshot.vault)));
-        let lines = offers
+        let items =
+            self.vaults.with(|vaults| action_items(snapshot, vaults.iter().find(|vault| vault.id == snapshot.vault)));
+        let lines = items
             .into_iter()
-            .filter(|offer| session.may_in(snapshot.cluster.as_ref(), offer.needs))
-            .map(|offer| {
-                let button = self.button(&offer, snapshot);
-                let place =
-                    (offer.does == Does::Drill).then(|| self.place.view("drill_place", self.task.field("host")));
-                view! { <li>{button}<div><p class="muted">{offer.words}</p>{place}</div></li> }.boxed()
+            .filter(|item| session.can_in(snapshot.cluster.as_ref(), item.permission))
+            .map(|item| {
+                let button = self.button(&item, snapshot);
+                let host_select = (item.action == SnapshotAction::Drill)
+                    .then(|| self.drill_host.view("drill_place", self.task.field_error("host")));
+                view! { <li>{button}<div><p class="muted">{item.description}</p>{host_select}</div></li> }.boxed()
             })
             .collect_view();
         view! { <ul class="offers">{lines}</ul> }.boxed()
     }
 
-    fn button(self, offer: &Offer, snapshot: &Snapshot) -> AnyView {
-        let (label, look) = (offer.label, Look::Plain);
-        match offer.does.clone() {
-            Does::Go(href) => view! { <a class=look.class() href=href>{label}</a> }.boxed(),
-            Does::Save(href) => {
+    fn button(self, item: &ActionItem, snapshot: &Snapshot) -> AnyView {
+        let (label, look) = (item.label, ButtonVariant::Plain);
+        match item.action.clone() {
+            SnapshotAction::Navigate(href) => view! { <a class=look.class() href=href>{label}</a> }.boxed(),
+            SnapshotAction::Download(href) => {
                 view! { <a class=look.class() href=href rel="external" download=snapshot.name.clone()>{label}</a> }
                     .boxed()
             }
-            Does::Nothing => view! { <span class="offer-not">{Icon::Info.view()}{label}</span> }.boxed(),
-            does => {
+            SnapshotAction::Unavailable => view! { <span class="offer-not">{Icon::Info.view()}{label}</span> }.boxed(),
+            action => {
                 let snapshot = snapshot.clone();
-                let press = Callback::new(move |()| self.press(&does, &snapshot));
-                view! { <Button label=label busy=self.task.busy on_press=press/> }.into_any()
+                let on_press = Callback::new(move |()| self.run(&action, &snapshot));
+                view! { <Button label=label busy=self.task.busy on_press=on_press/> }.into_any()
             }
         }
     }
 
-    fn press(self, does: &Does, snapshot: &Snapshot) {
+    fn run(self, action: &SnapshotAction, snapshot: &Snapshot) {
         let id = snapshot.id.clone();
-        match does {
-            Does::Drill => self.task.run(move || {
+        match action {
+            SnapshotAction::Drill => self.task.run(move || {
                 let id = id.clone();
                 async move {
-                    rpc::opened::drill(id, NewDrill { host: self.place.chosen() }).await?;
-                    self.done("Restore drill started. The result appears on the cluster's Backups tab");
+                    rpc::opened_snapshots::start_drill(id, NewDrill { host: self.drill_host.selected() }).await?;
+                    self.close_with_toast("Restore drill started. The result appears on the cluster's Backups tab");
                     Ok(())
                 }
             }),
-            Does::Check => self.task.run(move || {
+            SnapshotAction::Verify => self.task.run(move || {
                 let id = id.clone();
                 async move {
-                    self.changed(rpc::snapshots::check_snapshot(id).await?);
-                    self.done("Verification started. The snapshot's state shows the result");
+                    self.replace(rpc::snapshots::check_snapshot(id).await?);
+                    self.close_with_toast("Verification started. The snapshot's state shows the result");
                     Ok(())
                 }
             }),
-            Does::Protect(protected) => {
+            SnapshotAction::Protect(protected) => {
                 let protected = *protected;
                 self.task.run(move || {
                     let id = id.clone();
                     async move {
-                        self.changed(rpc::snapshots::protect_snapshot(id, protected).await?);
-                        self.done(if protected { "Snapshot protected" } else { "Snapshot unprotected" });
+                        self.replace(rpc::snapshots::protect_snapshot(id, protected).await?);
+                        self.close_with_toast(if protected { "Snapshot protected" } else { "Snapshot unprotected" });
                         Ok(())
                     }
                 });
             }
-            Does::Delete => {
-                self.chosen.set(None);
-                self.forget.set(false);
+            SnapshotAction::Delete => {
+                self.selected.set(None);
+                self.record_only.set(false);
                 self.deleting.set(Some(snapshot.clone()));
             }
-            Does::Go(_) | Does::Save(_) | Does::Nothing => {}
+            SnapshotAction::Navigate(_) | SnapshotAction::Download(_) | SnapshotAction::Unavailable => {}
         }
     }
 
     /// Shows one as a request left it.
-    fn changed(self, now: Snapshot) {
-        let _ = self.all.try_update(|all| {
-            if let Some(known) = all.iter_mut().find(|known| known.id == now.id) {
-                *known = now;
+    fn replace(self, updated: Snapshot) {
+        let _ = self.snapshots.try_update(|snapshots| {
+            if let Some(existing) = snapshots.iter_mut().find(|existing| existing.id == updated.id) {
+                *existing = updated;
             }
         });
     }
 
-    fn done(self, words: &'static str) {
-        self.toasts.say(words);
-        let _ = self.chosen.try_set(None);
+    fn close_with_toast(self, message: &'static str) {
+        self.toasts.show(message);
+        let _ = self.selected.try_set(None);
     }
 
-    fn sure(self) -> AnyView {
-        let (open, task) = (open_while(self.deleting), Task::new());
+    fn delete_dialog(self) -> AnyView {
+        let (open, task) = (open_while_some(self.deleting), Task::new());
         let name = memo(move || self.deleting.with(|s| s.as_ref().map_or(String::new(), |s| s.name.clone())));
         let delete = Callback::new(move |()| {
             let Some(id) = self.deleting.with_untracked(|s| s.as_ref().map(|s| s.id.clone())) else { return };
             task.run(move || {
                 let id = id.clone();
                 async move {
-                    rpc::snapshots::delete_snapshot(id.clone(), self.forget.get_untracked()).await?;
-                    let _ = self.all.try_update(|all| all.retain(|known| known.id != id));
-                    self.toasts.say("The snapshot was deleted");
+                    rpc::snapshots::delete_snapshot(id.clone(), self.record_only.get_untracked()).await?;
+                    let _ = self.snapshots.try_update(|snapshots| snapshots.retain(|snapshot| snapshot.id != id));
+                    self.toasts.show("The snapshot was deleted");
                     let _ = self.deleting.try_set(None);
                     Ok(())
                 }
             });
         });
         view! {
-            <Sure open=open title="Delete this snapshot?" yes="Delete" task=task on_yes=delete>
+            <ConfirmDialog open=open title="Delete this snapshot?" confirm_label="Delete" task=task on_confirm=delete>
                 <p><code class="backup-name">{move || name.get()}</code></p>
                 <p>"The snapshot, its manifest and its configuration files are deleted from backup storage. This \
                  cannot be undone."</p>
-                <CheckBox label="The backup storage is permanently lost: remove the snapshot from the console only" name="forget" value=self.forget/>
-            </Sure>
+                <CheckBox label="The backup storage is permanently lost: remove the snapshot from the console only" name="forget" value=self.record_only/>
+            </ConfirmDialog>
         }
         .boxed()
     }
@@ -325,20 +351,23 @@ mod tests {
     use crate::sample;
 
     fn labels(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<(&'static str, bool)> {
-        offers(snapshot, vault).into_iter().map(|o| (o.label, o.does != Does::Nothing)).collect()
+        action_items(snapshot, vault).into_iter().map(|o| (o.label, o.action != SnapshotAction::Unavailable)).collect()
     }
 
     #[test]
-    fn a_good_one_is_offered_every_way_back_and_a_protected_one_is_not_deleted() {
+    fn good_snapshot_offers_all_restores_and_protection_blocks_deletion() {
         let mut snapshot = sample::snapshot();
-        let ways = [
+        let restore_actions = [
             ("Download", true),
             ("Open", true),
             ("Run restore drill", true),
             ("Restore…", true),
             ("Restore to new cluster…", true),
         ];
-        assert_eq!(labels(&snapshot, None), [&ways[..], &[("Unprotect", true), ("Delete…", false)]].concat());
+        assert_eq!(
+            labels(&snapshot, None),
+            [&restore_actions[..], &[("Unprotect", true), ("Delete…", false)]].concat()
+        );
         snapshot.protected = false;
         assert_eq!(labels(&snapshot, None)[5..], [("Protect", true), ("Delete…", true)]);
         snapshot.cluster = None;
@@ -346,13 +375,13 @@ mod tests {
     }
 
     #[test]
-    fn what_the_console_cannot_decrypt_is_downloaded_and_nothing_else() {
+    fn undecryptable_snapshot_can_be_downloaded_but_not_opened() {
         let mut snapshot = sample::snapshot();
         snapshot.encrypted = true;
         let mut vault = sample::vault();
         let possible = |vault: &Vault| {
-            let all = labels(&snapshot, Some(vault)).into_iter();
-            all.filter(|(_, possible)| *possible).map(|(label, _)| label).collect::<Vec<_>>()
+            let items = labels(&snapshot, Some(vault)).into_iter();
+            items.filter(|(_, possible)| *possible).map(|(label, _)| label).collect::<Vec<_>>()
         };
         assert_eq!(possible(&vault), ["Download", "Unprotect"]);
         vault.has_identity = true;
@@ -360,21 +389,21 @@ mod tests {
     }
 
     #[test]
-    fn a_row_offers_download_and_restore_only_when_permitted_and_possible() {
-        let ids = |snapshot: &Snapshot, may: fn(Action) -> bool| {
-            shortcuts(snapshot, None, may).into_iter().map(|action| action.id).collect::<Vec<_>>()
+    fn row_offers_download_and_restore_only_when_permitted_and_possible() {
+        let ids = |snapshot: &Snapshot, is_allowed: fn(Action) -> bool| {
+            shortcuts(snapshot, None, is_allowed).into_iter().map(|action| action.id).collect::<Vec<_>>()
         };
         let good = sample::snapshot();
         assert_eq!(ids(&good, |_| true), ["download", "restore"]);
         assert_eq!(ids(&good, |action| action == Action::ReadSnapshots), ["download"]);
         assert!(ids(&good, |_| false).is_empty());
         assert_eq!(ids(&Snapshot { encrypted: true, ..good.clone() }, |_| true), ["download"]);
-        assert_eq!(ids(&Snapshot { refused: true, ..good.clone() }, |_| true), ["download"]);
+        assert_eq!(ids(&Snapshot { rejected_by_etcd: true, ..good.clone() }, |_| true), ["download"]);
         assert!(ids(&Snapshot { state: SnapshotState::Failed, ..good }, |_| true).is_empty());
     }
 
     #[test]
-    fn one_that_failed_can_be_checked_again_or_go_and_one_that_is_taken_nothing() {
+    fn failed_snapshot_offers_verify_and_delete_and_running_offers_none() {
         let mut snapshot = sample::snapshot();
         snapshot.protected = false;
         snapshot.state = SnapshotState::Failed;

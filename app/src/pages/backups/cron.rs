@@ -2,7 +2,7 @@
 //! that people choose most.
 
 /// Lines to choose from for snapshots, and their words.
-pub(super) const SNAPSHOTS: [(&str, &str); 6] = [
+pub(super) const SNAPSHOT_PRESETS: [(&str, &str); 6] = [
     ("0 * * * *", "Every hour"),
     ("0 */6 * * *", "Every 6 hours"),
     ("0 */12 * * *", "Every 12 hours"),
@@ -12,7 +12,7 @@ pub(super) const SNAPSHOTS: [(&str, &str); 6] = [
 ];
 
 /// Lines to choose from for drills; none at all is a choice, too.
-pub(super) const DRILLS: [(&str, &str); 4] = [
+pub(super) const DRILL_PRESETS: [(&str, &str); 4] = [
     ("", "Never"),
     ("0 4 * * *", "Every day at 04:00"),
     ("0 4 * * 0", "Every Sunday at 04:00"),
@@ -22,21 +22,21 @@ pub(super) const DRILLS: [(&str, &str); 4] = [
 const DAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 
 /// `Every day at 02:30`; the line itself where there are no short words for it.
-pub(crate) fn words(line: &str) -> String {
-    known(line).unwrap_or_else(|| line.trim().to_owned())
+pub(crate) fn describe(expression: &str) -> String {
+    describe_simple(expression).unwrap_or_else(|| expression.trim().to_owned())
 }
 
-fn every(number: &str, one: &str) -> Option<String> {
+fn every(number: &str, unit: &str) -> Option<String> {
     match number.parse::<u8>().ok()? {
-        1 => Some(format!("Every {one}")),
-        many => Some(format!("Every {many} {one}s")),
+        1 => Some(format!("Every {unit}")),
+        count => Some(format!("Every {count} {unit}s")),
     }
 }
 
-fn known(line: &str) -> Option<String> {
-    let parts: Vec<&str> = line.split_whitespace().collect();
+fn describe_simple(expression: &str) -> Option<String> {
+    let parts: Vec<&str> = expression.split_whitespace().collect();
     let &[minute, hour, day, "*", weekday] = parts.as_slice() else { return None };
-    let at = || {
+    let time = || {
         let (minute, hour) = (minute.parse::<u8>().ok()?, hour.parse::<u8>().ok()?);
         Some(format!("{hour:02}:{minute:02}"))
     };
@@ -45,17 +45,17 @@ fn known(line: &str) -> Option<String> {
         (minute, "*", "*", "*") => match (minute.strip_prefix("*/"), minute.parse::<u8>()) {
             (Some(number), _) => every(number, "minute"),
             (None, Ok(0)) => Some("Every hour".into()),
-            (None, Ok(past)) => Some(format!("Every hour at minute {past}")),
+            (None, Ok(minute_of_hour)) => Some(format!("Every hour at minute {minute_of_hour}")),
             (None, Err(_)) => None,
         },
         ("0", hour, "*", "*") if hour.starts_with("*/") => every(hour.strip_prefix("*/")?, "hour"),
-        (_, _, "*", "*") => Some(format!("Every day at {}", at()?)),
-        (_, _, "*", "1-5") => Some(format!("Monday to Friday at {}", at()?)),
+        (_, _, "*", "*") => Some(format!("Every day at {}", time()?)),
+        (_, _, "*", "1-5") => Some(format!("Monday to Friday at {}", time()?)),
         (_, _, "*", weekday) => {
             let name = DAYS.get(weekday.parse::<usize>().ok()? % 7)?;
-            Some(format!("Every {name} at {}", at()?))
+            Some(format!("Every {name} at {}", time()?))
         }
-        (_, _, "1", "*") => Some(format!("On the first of the month at {}", at()?)),
+        (_, _, "1", "*") => Some(format!("On the first of the month at {}", time()?)),
         _ => None,
     }
 }
@@ -65,15 +65,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_offered_is_called_the_same_in_lists() {
-        for (line, said) in SNAPSHOTS.iter().chain(&DRILLS[1..]) {
-            assert_eq!(words(line), *said);
+    fn preset_labels_match_their_descriptions() {
+        for (expression, expected) in SNAPSHOT_PRESETS.iter().chain(&DRILL_PRESETS[1..]) {
+            assert_eq!(describe(expression), *expected);
         }
     }
 
     #[test]
-    fn lines_of_ones_own_have_words_where_they_are_simple_and_stay_where_not() {
-        for (line, said) in [
+    fn describes_simple_expressions_and_keeps_complex_ones() {
+        for (expression, expected) in [
             ("* * * * *", "Every minute"),
             ("*/5 * * * *", "Every 5 minutes"),
             ("*/1 * * * *", "Every minute"),
@@ -85,7 +85,7 @@ mod tests {
             ("nonsense", "nonsense"),
             ("", ""),
         ] {
-            assert_eq!(words(line), said);
+            assert_eq!(describe(expression), expected);
         }
     }
 }

@@ -39,34 +39,34 @@ fn result_cell(drill: &Drill) -> Cell {
         return badge(Tone::Bad, format!("Failed: {}", drill.problem));
     }
     let keys = drill.content.as_ref().map_or(0, |content| content.keys.0);
-    badge(Tone::Ok, format!("Passed, {}", format::counted(keys, "key")))
+    badge(Tone::Ok, format!("Passed, {}", format::plural_grouped(keys, "key")))
 }
 
 /// Where it is made, and whether something of it is still there.
-fn place_cell(drill: &Drill) -> Cell {
+fn host_cell(drill: &Drill) -> Cell {
     if drill.host_name.is_empty() {
         return Cell::Muted("console machine".into());
     }
     let text = drill.host_name.clone();
     let Some(host) = &drill.host else { return Cell::Text(text) };
     let href = routes::host(host);
-    if drill.left && drill.ended_at.is_some() {
+    if drill.needs_cleanup && drill.ended_at.is_some() {
         return Cell::LinkNote { href, text, note: "temporary files are removed when the host is reachable".into() };
     }
     Cell::Link { href, text }
 }
 
 /// `may`: whether this user may end it.
-fn row(drill: &Drill, may: bool) -> Row {
-    let cancel = drill.ended_at.is_none() && may;
-    let buttons = cancel.then(|| Cell::Actions(vec![RowAction { id: "cancel", label: "Cancel" }]));
+fn row(drill: &Drill, can_cancel: bool) -> Row {
+    let show_cancel = drill.ended_at.is_none() && can_cancel;
+    let buttons = show_cancel.then(|| Cell::Actions(vec![RowAction { id: "cancel", label: "Cancel" }]));
     let millis = drill.recovered_millis.map(|millis| millis.0);
     Row {
         key: drill.id.to_string(),
         cells: vec![
             Cell::Ago(drill.at),
             Cell::Link { href: routes::snapshot(&drill.snapshot), text: drill.snapshot_name.clone() },
-            place_cell(drill),
+            host_cell(drill),
             result_cell(drill),
             millis.map_or(Cell::Empty, |value| Cell::Number { value, text: format::duration(value) }),
             Cell::Text(drill.actor.clone()),
@@ -78,22 +78,24 @@ fn row(drill: &Drill, may: bool) -> Row {
 /// The panel; nothing while there are none.
 pub(super) fn panel(drills: RwSignal<Vec<Drill>>) -> AnyView {
     let (session, task, toasts) = (Session::get(), Task::new(), Toasts::get());
-    let may = move |drill: &Drill| session.may_in(drill.cluster.as_ref(), Action::TakeSnapshots);
-    let rows = memo(move || drills.with(|all| all.iter().map(|drill| row(drill, may(drill))).collect::<Vec<_>>()));
+    let can_cancel = move |drill: &Drill| session.can_in(drill.cluster.as_ref(), Action::TakeSnapshots);
+    let rows = memo(move || {
+        drills.with(|drills| drills.iter().map(|drill| row(drill, can_cancel(drill))).collect::<Vec<_>>())
+    });
     let cancel = Callback::new(move |(key, _): (String, &'static str)| {
         let Ok(id) = key.parse::<DrillId>() else { return };
         task.run(move || {
             let id = id.clone();
             async move {
-                rpc::opened::cancel_drill(id).await?;
-                toasts.say("Cancelling the restore drill. Temporary files are removed");
+                rpc::opened_snapshots::cancel_drill(id).await?;
+                toasts.show("Cancelling the restore drill. Temporary files are removed");
                 Ok(())
             }
         });
     });
-    let some = memo(move || drills.with(|all| !all.is_empty()));
+    let has_drills = memo(move || drills.with(|drills| !drills.is_empty()));
     let table = move || {
-        some.get().then(|| {
+        has_drills.get().then(|| {
             view! {
                 <section class="panel" aria-label="Restore drills">
                     <h2>"Restore drills"</h2>
@@ -110,17 +112,17 @@ pub(super) fn panel(drills: RwSignal<Vec<Drill>>) -> AnyView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{HostId, Timestamp, snapshots::Content, wide::Wide};
+    use quorate_domain::{HostId, Timestamp, json_u64::JsonU64, snapshots::ContentSummary};
 
     #[test]
-    fn a_drill_says_how_it_ended_and_how_long_it_took() {
+    fn drill_row_shows_the_result_and_recovery_time() {
         let mut drill = Drill { ..quorate_domain::fixtures::drill() };
         assert_eq!(result_cell(&drill).search_text(), "running");
         assert!(matches!(row(&drill, true).cells.last(), Some(Cell::Actions(_))), "it can be cancelled");
         assert_eq!(row(&drill, false).cells.last(), Some(&Cell::Empty));
         drill.ended_at = Some(Timestamp(9000));
-        drill.recovered_millis = Some(Wide(1500));
-        drill.content = Some(Content { keys: Wide(12), digest: String::new() });
+        drill.recovered_millis = Some(JsonU64(1500));
+        drill.content = Some(ContentSummary { keys: JsonU64(12), digest: String::new() });
         assert_eq!(row(&drill, true).cells.len(), COLUMNS.len());
         assert_eq!(row(&drill, true).cells[4].search_text(), "1.5 s");
         assert_eq!(result_cell(&drill).search_text(), "Passed, 12 keys");
@@ -128,10 +130,10 @@ mod tests {
         assert_eq!(result_cell(&drill).search_text(), "Failed: The restored database has 1 key");
         (drill.problem, drill.cancelled) = ("Cancelled by anna".into(), true);
         assert_eq!(result_cell(&drill), Cell::Badge { tone: Tone::Quiet, text: "Cancelled by anna".into() });
-        assert_eq!(place_cell(&drill).search_text(), "console machine");
-        (drill.host, drill.host_name, drill.left) = (Some(HostId::from_random([3; 10])), "lab3".into(), true);
-        assert!(matches!(place_cell(&drill), Cell::LinkNote { text, .. } if text == "lab3"));
+        assert_eq!(host_cell(&drill).search_text(), "console machine");
+        (drill.host, drill.host_name, drill.needs_cleanup) = (Some(HostId::from_random([3; 10])), "lab3".into(), true);
+        assert!(matches!(host_cell(&drill), Cell::LinkNote { text, .. } if text == "lab3"));
         drill.host = None;
-        assert_eq!(place_cell(&drill), Cell::Text("lab3".into()), "its name outlives it");
+        assert_eq!(host_cell(&drill), Cell::Text("lab3".into()), "its name outlives it");
     }
 }

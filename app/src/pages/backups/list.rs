@@ -1,11 +1,11 @@
 //! Lists of snapshots: of a cluster, or of all. Invariant: newest first, read in pages, and kept right by the stream; what a
 //! snapshot is worth stands in words.
 
-use super::actions::{self, Actions};
+use super::actions::{self, SnapshotDialogs};
 use crate::{
     components::{
         badge::Tone,
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         empty::empty_state,
         problem::ProblemBox,
         table::{Cell, Column, DataTable, Row, RowAction},
@@ -22,10 +22,10 @@ use leptos::prelude::*;
 use quorate_domain::{
     Action, ClusterId, SnapshotId,
     live::LiveMessage,
-    snapshots::{Origin, Snapshot, SnapshotCursor, SnapshotState, Vault},
+    snapshots::{Snapshot, SnapshotCursor, SnapshotOrigin, SnapshotState, Vault},
 };
 
-const OF_ONE: [Column; 8] = [
+const SINGLE_CLUSTER_COLUMNS: [Column; 8] = [
     Column::text("Name"),
     Column::text("Taken"),
     Column::text("State"),
@@ -37,7 +37,7 @@ const OF_ONE: [Column; 8] = [
 ];
 
 /// The same with the cluster and the vault.
-const OF_ALL: [Column; 10] = [
+const ALL_CLUSTERS_COLUMNS: [Column; 10] = [
     Column::text("Name"),
     Column::text("Cluster"),
     Column::text("Taken"),
@@ -56,17 +56,19 @@ pub(crate) fn state_cell(snapshot: &Snapshot) -> Cell {
     match snapshot.state {
         SnapshotState::Taking => {
             let (value, max) = (snapshot.bytes.0, snapshot.expected.0);
-            let share = value.min(max).saturating_mul(100).checked_div(max);
-            let what = if snapshot.origin == Origin::Upload { "uploading" } else { "in progress" };
-            let text = share.map_or_else(|| what.into(), |percent| format!("{what}, {percent} %"));
+            let percent = value.min(max).saturating_mul(100).checked_div(max);
+            let label = if snapshot.origin == SnapshotOrigin::Upload { "uploading" } else { "in progress" };
+            let text = percent.map_or_else(|| label.into(), |percent| format!("{label}, {percent} %"));
             Cell::Meter { value, max: max.max(1), text }
         }
         SnapshotState::Failed => badge(Tone::Bad, format!("Failed: {}", snapshot.problem)),
-        SnapshotState::Good if snapshot.refused => badge(Tone::Bad, format!("Not restorable: {}", snapshot.problem)),
+        SnapshotState::Good if snapshot.rejected_by_etcd => {
+            badge(Tone::Bad, format!("Not restorable: {}", snapshot.problem))
+        }
         SnapshotState::Good if !snapshot.problem.is_empty() => badge(Tone::Risk, format!("Good: {}", snapshot.problem)),
         SnapshotState::Good if snapshot.content.is_some() => badge(Tone::Ok, "Verified".into()),
         SnapshotState::Good if snapshot.locked => badge(Tone::Quiet, "Encrypted, cannot be verified".into()),
-        SnapshotState::Good if snapshot.sealed_by_etcd == Some(true) => {
+        SnapshotState::Good if snapshot.etcd_checksum_valid == Some(true) => {
             badge(Tone::Ok, "Checksums valid, not verified yet".into())
         }
         SnapshotState::Good => badge(Tone::Quiet, "No etcd checksum, not verified yet".into()),
@@ -76,19 +78,21 @@ pub(crate) fn state_cell(snapshot: &Snapshot) -> Cell {
 /// Why there is a snapshot, and by whom.
 pub(crate) fn origin_cell(snapshot: &Snapshot) -> Cell {
     match &snapshot.origin {
-        Origin::Asked => Cell::Text(format!("manual, by {}", snapshot.actor)),
-        Origin::Schedule { .. } => Cell::Text("schedule".into()),
-        Origin::Operation { operation } => Cell::Link { href: routes::operation(operation), text: "operation".into() },
-        Origin::Upload => Cell::Text(format!("uploaded by {}", snapshot.actor)),
+        SnapshotOrigin::Manual => Cell::Text(format!("manual, by {}", snapshot.actor)),
+        SnapshotOrigin::Schedule { .. } => Cell::Text("schedule".into()),
+        SnapshotOrigin::Operation { operation } => {
+            Cell::Link { href: routes::operation(operation), text: "operation".into() }
+        }
+        SnapshotOrigin::Upload => Cell::Text(format!("uploaded by {}", snapshot.actor)),
     }
 }
 
 /// What can be pressed in a row.
-fn buttons(snapshot: &Snapshot, may_cancel: bool, any: bool, mut shortcuts: Vec<RowAction>) -> Cell {
+fn actions_cell(snapshot: &Snapshot, may_cancel: bool, has_actions: bool, mut shortcuts: Vec<RowAction>) -> Cell {
     let taking = snapshot.state == SnapshotState::Taking;
     let button = if taking && may_cancel {
         Some(RowAction { id: "cancel", label: "Cancel" })
-    } else if !taking && any {
+    } else if !taking && has_actions {
         Some(RowAction { id: "choose", label: "Actions…" })
     } else {
         None
@@ -98,9 +102,9 @@ fn buttons(snapshot: &Snapshot, may_cancel: bool, any: bool, mut shortcuts: Vec<
 }
 
 fn row(snapshot: &Snapshot, vaults: Option<&[Vault]>, buttons: Cell) -> Row {
-    let from = (!snapshot.member.is_empty()).then(|| format!("from {}", snapshot.member));
+    let source = (!snapshot.member.is_empty()).then(|| format!("from {}", snapshot.member));
     let protected = snapshot.protected.then(|| "protected".to_owned());
-    let note = from.into_iter().chain(protected).collect::<Vec<_>>().join(", ");
+    let note = source.into_iter().chain(protected).collect::<Vec<_>>().join(", ");
     let number = |value: Option<u64>| value.map_or(Cell::Empty, Cell::count);
     let size = Cell::Number { value: snapshot.bytes.0, text: format::bytes(snapshot.bytes.0) };
     let mut cells = vec![
@@ -130,13 +134,13 @@ fn row(snapshot: &Snapshot, vaults: Option<&[Vault]>, buttons: Cell) -> Row {
 
 /// Which snapshots are wanted: words of ids and states; empty for all.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Wanted {
+struct SnapshotFilter {
     cluster: String,
     state: String,
 }
 
-impl Wanted {
-    fn fits(&self, snapshot: &Snapshot) -> bool {
+impl SnapshotFilter {
+    fn matches(&self, snapshot: &Snapshot) -> bool {
         let cluster = snapshot.cluster.as_ref().map_or("", ClusterId::as_str);
         (self.cluster.is_empty() || self.cluster == cluster)
             && (self.state.is_empty() || self.state == snapshot.state.as_str())
@@ -144,22 +148,23 @@ impl Wanted {
 }
 
 /// Puts a snapshot as it is now where it belongs. Unless the list is `whole`, what belongs behind its end is left to be read later.
-fn merge(all: &mut Vec<Snapshot>, snapshot: Snapshot, wanted: &Wanted, whole: bool) {
-    let known = all.iter().position(|known| known.id == snapshot.id);
-    let ended = |at: usize| all.get(at).is_some_and(|known| known.state != SnapshotState::Taking);
-    if snapshot.state == SnapshotState::Taking && known.is_some_and(ended) {
+fn merge(snapshots: &mut Vec<Snapshot>, snapshot: Snapshot, filter: &SnapshotFilter, fully_loaded: bool) {
+    let existing = snapshots.iter().position(|existing| existing.id == snapshot.id);
+    let is_finished =
+        |index: usize| snapshots.get(index).is_some_and(|existing| existing.state != SnapshotState::Taking);
+    if snapshot.state == SnapshotState::Taking && existing.is_some_and(is_finished) {
         // The answer to whoever began it, overtaken by the news of its end: a small one is taken in no time.
         return;
     }
-    match (known, wanted.fits(&snapshot)) {
-        (Some(at), true) => all[at] = snapshot,
-        (Some(at), false) => {
-            all.remove(at);
+    match (existing, filter.matches(&snapshot)) {
+        (Some(index), true) => snapshots[index] = snapshot,
+        (Some(index), false) => {
+            snapshots.remove(index);
         }
         (None, true) => {
-            let at = all.iter().position(|known| known.at <= snapshot.at);
-            if let Some(at) = at.or(whole.then_some(all.len())) {
-                all.insert(at, snapshot);
+            let index = snapshots.iter().position(|existing| existing.at <= snapshot.at);
+            if let Some(index) = index.or(fully_loaded.then_some(snapshots.len())) {
+                snapshots.insert(index, snapshot);
             }
         }
         (None, false) => {}
@@ -168,83 +173,83 @@ fn merge(all: &mut Vec<Snapshot>, snapshot: Snapshot, wanted: &Wanted, whole: bo
 
 /// A list, with its filters.
 #[derive(Clone, Copy)]
-pub(super) struct List {
-    pub(super) all: RwSignal<Vec<Snapshot>>,
+pub(super) struct SnapshotList {
+    pub(super) snapshots: RwSignal<Vec<Snapshot>>,
     pub(super) cluster: RwSignal<String>,
     pub(super) state: RwSignal<String>,
     /// There may be older ones.
-    more: RwSignal<bool>,
+    has_more: RwSignal<bool>,
     task: Task,
 }
 
-impl List {
+impl SnapshotList {
     /// A list that begins with its first page: of one cluster, or of all.
-    pub(super) fn new(first: Vec<Snapshot>, cluster: Option<&ClusterId>) -> Self {
+    pub(super) fn new(first_page: Vec<Snapshot>, cluster: Option<&ClusterId>) -> Self {
         let list = Self {
-            more: RwSignal::new(is_full(&first)),
-            all: RwSignal::new(first),
+            has_more: RwSignal::new(is_full_page(&first_page)),
+            snapshots: RwSignal::new(first_page),
             cluster: RwSignal::new(cluster.map_or_else(String::new, ToString::to_string)),
             state: RwSignal::new(String::new()),
             task: Task::new(),
         };
         let apply = move |message| match message {
-            LiveMessage::Snapshot { snapshot } => list.put(*snapshot),
+            LiveMessage::Snapshot { snapshot } => list.upsert(*snapshot),
             LiveMessage::SnapshotGone { snapshot } => {
-                let _ = list.all.try_update(|all| all.retain(|known| known.id != snapshot));
+                let _ = list.snapshots.try_update(|snapshots| snapshots.retain(|existing| existing.id != snapshot));
             }
             _ => {}
         };
-        Live::get().keep_current(move || list.read(), apply);
-        Effect::new(move |before: Option<Wanted>| {
-            let wanted = Wanted { cluster: list.cluster.get(), state: list.state.get() };
-            if before.is_some_and(|before| before != wanted) {
-                list.read();
+        Live::get().keep_current(move || list.reload(), apply);
+        Effect::new(move |previous: Option<SnapshotFilter>| {
+            let filter = SnapshotFilter { cluster: list.cluster.get(), state: list.state.get() };
+            if previous.is_some_and(|previous| previous != filter) {
+                list.reload();
             }
-            wanted
+            filter
         });
         list
     }
 
-    fn wanted(self) -> Wanted {
-        let word = |signal: RwSignal<String>| signal.try_get_untracked().unwrap_or_default();
-        Wanted { cluster: word(self.cluster), state: word(self.state) }
+    fn filter(self) -> SnapshotFilter {
+        let value_of = |signal: RwSignal<String>| signal.try_get_untracked().unwrap_or_default();
+        SnapshotFilter { cluster: value_of(self.cluster), state: value_of(self.state) }
     }
 
     /// Shows a snapshot as it is now.
-    pub(super) fn put(self, snapshot: Snapshot) {
-        let (wanted, more) = (self.wanted(), self.more.try_get_untracked() == Some(true));
-        let _ = self.all.try_update(|all| merge(all, snapshot, &wanted, !more));
+    pub(super) fn upsert(self, snapshot: Snapshot) {
+        let (filter, has_more) = (self.filter(), self.has_more.try_get_untracked() == Some(true));
+        let _ = self.snapshots.try_update(|snapshots| merge(snapshots, snapshot, &filter, !has_more));
     }
 
     /// Reads the newest ones anew.
-    fn read(self) {
-        self.ask(None);
+    fn reload(self) {
+        self.load_page(None);
     }
 
-    fn ask(self, after: Option<SnapshotCursor>) {
+    fn load_page(self, after: Option<SnapshotCursor>) {
         self.task.run(move || {
             let mut after = after.clone();
             async move {
                 loop {
-                    let wanted = self.wanted();
-                    let (cluster, state) = (wanted.cluster.parse().ok(), SnapshotState::parse(&wanted.state));
-                    let before = self.all.try_get_untracked().unwrap_or_default();
+                    let filter = self.filter();
+                    let (cluster, state) = (filter.cluster.parse().ok(), SnapshotState::parse(&filter.state));
+                    let before = self.snapshots.try_get_untracked().unwrap_or_default();
                     let mut page = rpc::snapshots::list_snapshots(cluster, state, after.clone()).await?;
-                    if wanted != self.wanted() {
+                    if filter != self.filter() {
                         // Something else was chosen meanwhile.
                         after = None;
                         continue;
                     }
-                    let _ = self.more.try_set(is_full(&page));
-                    let _ = self.all.try_update(|all| {
+                    let _ = self.has_more.try_set(is_full_page(&page));
+                    let _ = self.snapshots.try_update(|snapshots| {
                         // What the stream told while the answer was on its way, news or that one is gone, is not taken back by it.
-                        page.retain(|read| {
-                            before.iter().find(|s| s.id == read.id) == all.iter().find(|s| s.id == read.id)
+                        page.retain(|loaded| {
+                            before.iter().find(|s| s.id == loaded.id) == snapshots.iter().find(|s| s.id == loaded.id)
                         });
                         if after.is_none() {
-                            all.retain(|known| !before.contains(known));
+                            snapshots.retain(|existing| !before.contains(existing));
                         }
-                        page.into_iter().for_each(|snapshot| merge(all, snapshot, &wanted, true));
+                        page.into_iter().for_each(|snapshot| merge(snapshots, snapshot, &filter, true));
                     });
                     return Ok(());
                 }
@@ -253,19 +258,20 @@ impl List {
     }
 
     /// The table; with `everywhere`, of all clusters.
-    pub(super) fn view(self, vaults: RwSignal<Vec<Vault>>, everywhere: bool) -> AnyView {
-        let actions = Actions::new(self.all, vaults);
+    pub(super) fn view(self, vaults: RwSignal<Vec<Vault>>, all_clusters: bool) -> AnyView {
+        let actions = SnapshotDialogs::new(self.snapshots, vaults);
         let (session, navigator) = (Session::get(), Navigator::get());
         let rows = memo(move || {
-            let of = |snapshot: &Snapshot| {
-                let may = |action: Action| session.may_in(snapshot.cluster.as_ref(), action);
-                let may_cancel = may(Action::TakeSnapshots);
-                let shortcuts = vaults
-                    .with(|all| actions::shortcuts(snapshot, all.iter().find(|vault| vault.id == snapshot.vault), may));
-                let buttons = buttons(snapshot, may_cancel, actions::any(snapshot), shortcuts);
-                vaults.with(|vaults| row(snapshot, everywhere.then_some(vaults.as_slice()), buttons))
+            let to_row = |snapshot: &Snapshot| {
+                let is_allowed = |action: Action| session.can_in(snapshot.cluster.as_ref(), action);
+                let may_cancel = is_allowed(Action::TakeSnapshots);
+                let shortcuts = vaults.with(|vaults| {
+                    actions::shortcuts(snapshot, vaults.iter().find(|vault| vault.id == snapshot.vault), is_allowed)
+                });
+                let buttons = actions_cell(snapshot, may_cancel, actions::has_actions(snapshot), shortcuts);
+                vaults.with(|vaults| row(snapshot, all_clusters.then_some(vaults.as_slice()), buttons))
             };
-            self.all.with(|all| all.iter().map(of).collect::<Vec<_>>())
+            self.snapshots.with(|snapshots| snapshots.iter().map(to_row).collect::<Vec<_>>())
         });
         let on_action = Callback::new(move |(key, action): (String, &'static str)| {
             let Ok(id) = key.parse::<SnapshotId>() else { return };
@@ -273,23 +279,25 @@ impl List {
                 "cancel" => actions.cancel(id),
                 "download" => actions::download(&id),
                 "restore" => {
-                    let path =
-                        self.all.with_untracked(|all| all.iter().find(|s| s.id == id).map(actions::restore_path));
+                    let path = self
+                        .snapshots
+                        .with_untracked(|snapshots| snapshots.iter().find(|s| s.id == id).map(actions::restore_path));
                     if let Some(path) = path {
                         navigator.go(path);
                     }
                 }
-                _ => actions.chosen.set(Some(id)),
+                _ => actions.selected.set(Some(id)),
             }
         });
-        let older =
-            Callback::new(move |()| self.ask(self.all.with_untracked(|all| all.last().map(SnapshotCursor::after))));
-        let none = memo(move || self.all.with(Vec::is_empty));
-        let columns: &'static [Column] = if everywhere { &OF_ALL } else { &OF_ONE };
+        let load_older = Callback::new(move |()| {
+            self.load_page(self.snapshots.with_untracked(|snapshots| snapshots.last().map(SnapshotCursor::after)))
+        });
+        let is_empty = memo(move || self.snapshots.with(Vec::is_empty));
+        let columns: &'static [Column] = if all_clusters { &ALL_CLUSTERS_COLUMNS } else { &SINGLE_CLUSTER_COLUMNS };
         let table = move || {
-            if none.get() {
+            if is_empty.get() {
                 let filtered = self.state.with(|state| !state.is_empty());
-                nothing(filtered || (everywhere && self.cluster.with(|cluster| !cluster.is_empty())))
+                empty_list(filtered || (all_clusters && self.cluster.with(|cluster| !cluster.is_empty())))
             } else {
                 view! {
                     <div class="snapshot-list">
@@ -299,26 +307,26 @@ impl List {
                 .into_any()
             }
         };
-        let more = move || {
-            self.more
+        let load_more_button = move || {
+            self.has_more
                 .get()
-                .then(|| view! { <Button label="Load older" look=Look::Bare busy=self.task.busy on_press=older/> })
+                .then(|| view! { <Button label="Load older" variant=ButtonVariant::Bare busy=self.task.busy on_press=load_older/> })
         };
         view! {
             <ProblemBox problem=self.task.problem/>
             {move || table()}
-            {move || more()}
+            {move || load_more_button()}
             {actions.view()}
         }
         .boxed()
     }
 }
 
-fn is_full(page: &[Snapshot]) -> bool {
-    page.len() >= rpc::snapshots::PAGE as usize
+fn is_full_page(page: &[Snapshot]) -> bool {
+    page.len() >= rpc::snapshots::PAGE_SIZE as usize
 }
 
-fn nothing(filtered: bool) -> AnyView {
+fn empty_list(filtered: bool) -> AnyView {
     if filtered {
         empty_state("No matching snapshots", "Change the cluster or state filter.", ().into_any())
     } else {
@@ -330,80 +338,83 @@ fn nothing(filtered: bool) -> AnyView {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::{Timestamp, wide::Wide};
+    use quorate_domain::{Timestamp, json_u64::JsonU64};
 
-    fn at(number: u8, at: i64) -> Snapshot {
+    fn snapshot_at(number: u8, at: i64) -> Snapshot {
         Snapshot { id: SnapshotId::from_random([number; 10]), at: Timestamp(at), ..sample::snapshot() }
     }
 
     #[test]
     fn every_row_has_every_column() {
         let (snapshot, vaults) = (sample::snapshot(), [sample::vault()]);
-        assert_eq!(row(&snapshot, None, Cell::Empty).cells.len(), OF_ONE.len());
+        assert_eq!(row(&snapshot, None, Cell::Empty).cells.len(), SINGLE_CLUSTER_COLUMNS.len());
         let of_all = row(&snapshot, Some(&vaults), Cell::Empty);
-        assert_eq!(of_all.cells.len(), OF_ALL.len());
+        assert_eq!(of_all.cells.len(), ALL_CLUSTERS_COLUMNS.len());
         assert_eq!(of_all.cells[8], Cell::Text("local".into()));
         assert_eq!(of_all.cells[1].search_text(), "demo");
         assert!(of_all.cells[0].search_text().ends_with("protected"), "{:?}", of_all.cells[0]);
     }
 
     #[test]
-    fn a_snapshot_stands_where_its_time_is_and_moves_on_in_place() {
-        let all_wanted = Wanted::default();
-        let mut all = vec![at(3, 30), at(1, 10)];
-        merge(&mut all, at(2, 20), &all_wanted, true);
-        merge(&mut all, at(4, 40), &all_wanted, true);
-        let times = |all: &[Snapshot]| all.iter().map(|s| s.at.0).collect::<Vec<_>>();
-        assert_eq!(times(&all), [40, 30, 20, 10]);
-        merge(&mut all, Snapshot { protected: false, ..at(2, 20) }, &all_wanted, true);
-        assert_eq!((times(&all), all[2].protected), (vec![40, 30, 20, 10], false));
-        merge(&mut all, at(5, 5), &all_wanted, false);
-        assert_eq!(times(&all).len(), 4, "others may stand between it and the end of what was read");
+    fn merge_keeps_time_order_and_updates_in_place() {
+        let no_filter = SnapshotFilter::default();
+        let mut snapshots = vec![snapshot_at(3, 30), snapshot_at(1, 10)];
+        merge(&mut snapshots, snapshot_at(2, 20), &no_filter, true);
+        merge(&mut snapshots, snapshot_at(4, 40), &no_filter, true);
+        let times = |snapshots: &[Snapshot]| snapshots.iter().map(|s| s.at.0).collect::<Vec<_>>();
+        assert_eq!(times(&snapshots), [40, 30, 20, 10]);
+        merge(&mut snapshots, Snapshot { protected: false, ..snapshot_at(2, 20) }, &no_filter, true);
+        assert_eq!((times(&snapshots), snapshots[2].protected), (vec![40, 30, 20, 10], false));
+        merge(&mut snapshots, snapshot_at(5, 5), &no_filter, false);
+        assert_eq!(times(&snapshots).len(), 4, "others may stand between it and the end of what was read");
     }
 
     #[test]
-    fn what_does_not_fit_the_filter_comes_not_and_goes() {
-        let mut all = vec![at(1, 10)];
-        let failed = Wanted { state: "failed".into(), ..Wanted::default() };
-        merge(&mut all, at(2, 20), &failed, true);
-        merge(&mut all, at(1, 10), &failed, true);
-        assert!(all.is_empty());
-        let elsewhere = Wanted { cluster: "c-other".into(), ..Wanted::default() };
-        assert!(!elsewhere.fits(&at(1, 10)));
-        assert!(!elsewhere.fits(&Snapshot { cluster: None, ..at(1, 10) }), "one of no cluster is of none");
+    fn merge_drops_snapshots_that_do_not_match_the_filter() {
+        let mut snapshots = vec![snapshot_at(1, 10)];
+        let failed = SnapshotFilter { state: "failed".into(), ..SnapshotFilter::default() };
+        merge(&mut snapshots, snapshot_at(2, 20), &failed, true);
+        merge(&mut snapshots, snapshot_at(1, 10), &failed, true);
+        assert!(snapshots.is_empty());
+        let other_cluster = SnapshotFilter { cluster: "c-other".into(), ..SnapshotFilter::default() };
+        assert!(!other_cluster.matches(&snapshot_at(1, 10)));
+        assert!(
+            !other_cluster.matches(&Snapshot { cluster: None, ..snapshot_at(1, 10) }),
+            "one of no cluster is of none"
+        );
     }
 
     #[test]
-    fn what_a_snapshot_is_worth_is_said_in_words() {
+    fn state_cell_describes_each_snapshot_state() {
         let mut snapshot = sample::snapshot();
-        let words = |snapshot: &Snapshot| state_cell(snapshot).search_text();
-        assert!(words(&snapshot).starts_with("Verified"));
+        let state_text = |snapshot: &Snapshot| state_cell(snapshot).search_text();
+        assert!(state_text(&snapshot).starts_with("Verified"));
         snapshot.content = None;
-        assert_eq!(words(&snapshot), "Checksums valid, not verified yet");
-        snapshot.sealed_by_etcd = None;
-        assert!(words(&snapshot).contains("No etcd checksum"));
+        assert_eq!(state_text(&snapshot), "Checksums valid, not verified yet");
+        snapshot.etcd_checksum_valid = None;
+        assert!(state_text(&snapshot).contains("No etcd checksum"));
         snapshot.problem = "no identity".into();
-        assert_eq!(words(&snapshot), "Good: no identity");
-        snapshot.refused = true;
-        assert_eq!(words(&snapshot), "Not restorable: no identity");
+        assert_eq!(state_text(&snapshot), "Good: no identity");
+        snapshot.rejected_by_etcd = true;
+        assert_eq!(state_text(&snapshot), "Not restorable: no identity");
         snapshot.state = SnapshotState::Taking;
-        (snapshot.bytes, snapshot.expected) = (Wide(25), Wide(100));
-        assert_eq!(words(&snapshot), "in progress, 25 %");
-        snapshot.expected = Wide(0);
-        assert_eq!(words(&snapshot), "in progress");
+        (snapshot.bytes, snapshot.expected) = (JsonU64(25), JsonU64(100));
+        assert_eq!(state_text(&snapshot), "in progress, 25 %");
+        snapshot.expected = JsonU64(0);
+        assert_eq!(state_text(&snapshot), "in progress");
     }
 
     #[test]
-    fn one_on_its_way_can_be_cancelled_also_while_it_is_uploaded() {
+    fn running_snapshot_or_upload_can_be_cancelled() {
         let mut snapshot = sample::snapshot();
-        let button = |snapshot: &Snapshot, may| match buttons(snapshot, may, true, Vec::new()) {
-            Cell::Actions(all) => all[0].id,
+        let button = |snapshot: &Snapshot, may_cancel| match actions_cell(snapshot, may_cancel, true, Vec::new()) {
+            Cell::Actions(actions) => actions[0].id,
             _ => "none",
         };
         assert_eq!(button(&snapshot, true), "choose");
         snapshot.state = SnapshotState::Taking;
         assert_eq!((button(&snapshot, true), button(&snapshot, false)), ("cancel", "none"));
-        snapshot.origin = Origin::Upload;
+        snapshot.origin = SnapshotOrigin::Upload;
         assert_eq!(button(&snapshot, true), "cancel");
         assert_eq!(state_cell(&snapshot).search_text(), "uploading, 100 %");
     }

@@ -1,11 +1,11 @@
 //! The dialog that makes a schedule or changes one. Invariant: the next runs that it shows are reckoned by the console, so that what
 //! is shown is what will be; numbers that nobody touched are saved as they were.
 
-use super::{cron, drill_place::Place};
+use super::{cron, drill_host::DrillHostSelect};
 use crate::{
     components::{
-        button::{Button, Look},
-        dialog::{Dialog, open_while},
+        button::{Button, ButtonVariant},
+        dialog::{Dialog, open_while_some},
         field::{CheckBox, Field, Select},
         icon::Icon,
         problem::ProblemBox,
@@ -26,35 +26,35 @@ use std::time::Duration;
 
 /// What the dialog is about: a schedule, or none for a new one.
 #[derive(Clone, PartialEq)]
-pub(super) struct Editing(pub(super) Option<Schedule>);
+pub(super) struct EditedSchedule(pub(super) Option<Schedule>);
 
 /// How long somebody may go on typing before the next runs are asked for.
-const PAUSE: Duration = Duration::from_millis(300);
+const DEBOUNCE: Duration = Duration::from_millis(300);
 /// The choice of a line of one's own.
-const OWN: &str = "own";
+const CUSTOM: &str = "own";
 
 /// The dialog; `saved` hears what the console keeps.
 pub(super) fn dialog(
     cluster: StoredValue<ClusterId>,
     vaults: RwSignal<Vec<Vault>>,
-    editing: RwSignal<Option<Editing>>,
-    saved: Callback<Schedule>,
+    editing: RwSignal<Option<EditedSchedule>>,
+    on_saved: Callback<Schedule>,
 ) -> AnyView {
-    let open = open_while(editing);
+    let open = open_while_some(editing);
     let title = Signal::derive(move || {
-        let new = editing.with(|editing| matches!(editing, Some(Editing(None)) | None));
-        if new { "Add a schedule".to_owned() } else { "Edit schedule".to_owned() }
+        let is_new = editing.with(|editing| matches!(editing, Some(EditedSchedule(None)) | None));
+        if is_new { "Add a schedule".to_owned() } else { "Edit schedule".to_owned() }
     });
     view! {
         <Dialog open=open title=title>
-            {move || editing.get().map(|of| Form::new(cluster, vaults, of.0).view(vaults, editing, saved))}
+            {move || editing.get().map(|edited| ScheduleForm::new(cluster, vaults, edited.0).view(vaults, editing, on_saved))}
         </Dialog>
     }
     .boxed()
 }
 
 /// What was typed where a number is wanted, field by field as the API names them.
-const NUMBERS: [(&str, &str); 7] = [
+const NUMBER_FIELDS: [(&str, &str); 7] = [
     ("last", "Newest"),
     ("hourly", "Hourly"),
     ("daily", "Daily"),
@@ -65,7 +65,7 @@ const NUMBERS: [(&str, &str); 7] = [
 ];
 
 /// The numbers of a schedule as text, in the order of `NUMBERS`.
-fn numbers(retention: Retention, jitter_seconds: u32) -> [String; 7] {
+fn format_numbers(retention: Retention, jitter_seconds: u32) -> [String; 7] {
     let Retention { last, hourly, daily, weekly, monthly, max_age_days } = retention;
     let age = max_age_days.map_or_else(String::new, |days| days.to_string());
     let [last, hourly, daily, weekly, monthly] = [last, hourly, daily, weekly, monthly].map(|n| n.to_string());
@@ -73,24 +73,24 @@ fn numbers(retention: Retention, jitter_seconds: u32) -> [String; 7] {
 }
 
 /// Retention and jitter, or all that is wrong with what was typed.
-fn read_numbers(typed: &[String; 7]) -> Result<(Retention, u32), Vec<FieldError>> {
-    let mut wrong = Vec::new();
-    let mut number = |at: usize| {
-        let text = typed[at].trim();
-        let read = if text.is_empty() { Ok(0) } else { text.parse::<u32>() };
-        read.unwrap_or_else(|_| {
-            wrong.push(FieldError { field: NUMBERS[at].0.into(), message: "Enter a whole number".into() });
+fn parse_numbers(inputs: &[String; 7]) -> Result<(Retention, u32), Vec<FieldError>> {
+    let mut errors = Vec::new();
+    let mut number = |index: usize| {
+        let text = inputs[index].trim();
+        let parsed = if text.is_empty() { Ok(0) } else { text.parse::<u32>() };
+        parsed.unwrap_or_else(|_| {
+            errors.push(FieldError { field: NUMBER_FIELDS[index].0.into(), message: "Enter a whole number".into() });
             0
         })
     };
     let [last, hourly, daily, weekly, monthly, age, jitter] = [0, 1, 2, 3, 4, 5, 6].map(&mut number);
-    let max_age_days = Some(age).filter(|_| !typed[5].trim().is_empty());
+    let max_age_days = Some(age).filter(|_| !inputs[5].trim().is_empty());
     let retention = Retention { last, hourly, daily, weekly, monthly, max_age_days };
-    if wrong.is_empty() { Ok((retention, jitter)) } else { Err(wrong) }
+    if errors.is_empty() { Ok((retention, jitter)) } else { Err(errors) }
 }
 
 /// The browser's time zone.
-pub(super) fn own_time_zone() -> String {
+pub(super) fn browser_time_zone() -> String {
     let options = js_sys::Intl::DateTimeFormat::default().resolved_options();
     let zone = js_sys::Reflect::get(&options, &"timeZone".into()).ok().and_then(|zone| zone.as_string());
     zone.unwrap_or_else(|| "UTC".to_owned())
@@ -98,46 +98,47 @@ pub(super) fn own_time_zone() -> String {
 
 /// The dialog's state.
 #[derive(Clone, Copy)]
-struct Form {
+struct ScheduleForm {
     cluster: StoredValue<ClusterId>,
     id: StoredValue<Option<ScheduleId>>,
     vault: RwSignal<String>,
     cron: RwSignal<String>,
     time_zone: RwSignal<String>,
     drill_cron: RwSignal<String>,
-    drill_place: Place,
+    drill_host: DrillHostSelect,
     numbers: [RwSignal<String>; 7],
     enabled: RwSignal<bool>,
     task: Task,
     toasts: Toasts,
 }
 
-impl Form {
-    fn new(cluster: StoredValue<ClusterId>, vaults: RwSignal<Vec<Vault>>, of: Option<Schedule>) -> Self {
+impl ScheduleForm {
+    fn new(cluster: StoredValue<ClusterId>, vaults: RwSignal<Vec<Vault>>, existing: Option<Schedule>) -> Self {
         let text = RwSignal::new;
-        let (id, given) = of.map_or((None, None), |schedule| (Some(schedule.id), Some(schedule.given)));
-        let first = vaults.with_untracked(|all| all.first().map(|vault| vault.id.to_string()).unwrap_or_default());
+        let (id, spec) = existing.map_or((None, None), |schedule| (Some(schedule.id), Some(schedule.settings)));
+        let default_vault =
+            vaults.with_untracked(|vaults| vaults.first().map(|vault| vault.id.to_string()).unwrap_or_default());
         Self {
             cluster,
             id: StoredValue::new(id),
-            vault: text(given.as_ref().map_or(first, |given| given.vault.to_string())),
-            cron: text(given.as_ref().map_or("0 */6 * * *".to_owned(), |given| given.cron.clone())),
-            time_zone: text(given.as_ref().map_or_else(own_time_zone, |given| given.time_zone.clone())),
-            drill_cron: text(given.as_ref().map_or("0 4 * * 0".to_owned(), |given| given.drill_cron.clone())),
-            drill_place: Place::new(given.as_ref().and_then(|given| given.drill_host.as_ref())),
-            enabled: RwSignal::new(given.as_ref().is_none_or(|given| given.enabled)),
-            numbers: given.map_or_else(
-                || numbers(Retention::default(), 0).map(text),
-                |given| numbers(given.retention, given.jitter_seconds).map(text),
+            vault: text(spec.as_ref().map_or(default_vault, |spec| spec.vault.to_string())),
+            cron: text(spec.as_ref().map_or("0 */6 * * *".to_owned(), |spec| spec.cron.clone())),
+            time_zone: text(spec.as_ref().map_or_else(browser_time_zone, |spec| spec.time_zone.clone())),
+            drill_cron: text(spec.as_ref().map_or("0 4 * * 0".to_owned(), |spec| spec.drill_cron.clone())),
+            drill_host: DrillHostSelect::new(spec.as_ref().and_then(|spec| spec.drill_host.as_ref())),
+            enabled: RwSignal::new(spec.as_ref().is_none_or(|spec| spec.enabled)),
+            numbers: spec.map_or_else(
+                || format_numbers(Retention::default(), 0).map(text),
+                |spec| format_numbers(spec.retention, spec.jitter_seconds).map(text),
             ),
             task: Task::new(),
             toasts: Toasts::get(),
         }
     }
 
-    fn given(self) -> Result<NewSchedule, Problem> {
+    fn to_request(self) -> Result<NewSchedule, Problem> {
         let text = |signal: RwSignal<String>| signal.read_untracked().trim().to_owned();
-        let (retention, jitter_seconds) = read_numbers(&self.numbers.map(text)).map_err(Problem::invalid)?;
+        let (retention, jitter_seconds) = parse_numbers(&self.numbers.map(text)).map_err(Problem::invalid)?;
         let Ok(vault) = text(self.vault).parse() else {
             return Err(Problem::field("vault", "Select the backup storage"));
         };
@@ -148,7 +149,7 @@ impl Form {
             jitter_seconds,
             retention,
             drill_cron: text(self.drill_cron),
-            drill_host: self.drill_place.chosen(),
+            drill_host: self.drill_host.selected(),
             enabled: self.enabled.get_untracked(),
         })
     }
@@ -156,62 +157,62 @@ impl Form {
     fn view(
         self,
         vaults: RwSignal<Vec<Vault>>,
-        editing: RwSignal<Option<Editing>>,
-        saved: Callback<Schedule>,
+        editing: RwSignal<Option<EditedSchedule>>,
+        on_saved: Callback<Schedule>,
     ) -> AnyView {
         let submit = move |event: ev::SubmitEvent| {
             event.prevent_default();
             self.task.run(move || async move {
-                let given = self.given().map_err(AppError)?;
-                let now = rpc::snapshots::save_schedule(self.cluster.get_value(), self.id.get_value(), given).await?;
-                self.toasts.say("The schedule was saved");
+                let spec = self.to_request().map_err(AppError)?;
+                let stored = rpc::snapshots::save_schedule(self.cluster.get_value(), self.id.get_value(), spec).await?;
+                self.toasts.show("The schedule was saved");
                 let _ = editing.try_set(None);
-                saved.try_run(now);
+                on_saved.try_run(stored);
                 Ok(())
             });
         };
-        let locked = vaults.with_untracked(|all| {
-            let locked = |vault: &&Vault| vault.recipient.is_some() && !vault.has_identity;
-            all.iter().filter(locked).map(|vault| vault.id.to_string()).collect::<Vec<_>>()
+        let undecryptable = vaults.with_untracked(|vaults| {
+            let undecryptable = |vault: &&Vault| vault.recipient.is_some() && !vault.has_identity;
+            vaults.iter().filter(undecryptable).map(|vault| vault.id.to_string()).collect::<Vec<_>>()
         });
-        let vaults = vaults.with_untracked(|all| {
-            all.iter().map(|vault| (vault.id.to_string(), vault.name.clone())).collect::<Vec<_>>()
+        let vaults = vaults.with_untracked(|vaults| {
+            vaults.iter().map(|vault| (vault.id.to_string(), vault.name.clone())).collect::<Vec<_>>()
         });
-        let [keep @ .., jitter] = self.numbers;
-        let keep = keep.into_iter().zip(NUMBERS).map(|(value, (name, label))| {
-            view! { <Field label=label name=format!("schedule_{name}") kind="number" value=value error=self.task.field(name)/> }
+        let [retention_fields @ .., jitter] = self.numbers;
+        let retention_fields = retention_fields.into_iter().zip(NUMBER_FIELDS).map(|(value, (name, label))| {
+            view! { <Field label=label name=format!("schedule_{name}") kind="number" value=value error=self.task.field_error(name)/> }
                 .into_any()
         });
         view! {
             <form class="form" on:submit=submit>
-                {line("Snapshots", "schedule", &cron::SNAPSHOTS, self.cron, self.task.field("cron"))}
-                <Field label="Time zone" name="schedule_time_zone" value=self.time_zone hint="IANA name, such as Europe/Berlin or UTC" error=self.task.field("time_zone")/>
+                {cron_field("Snapshots", "schedule", &cron::SNAPSHOT_PRESETS, self.cron, self.task.field_error("cron"))}
+                <Field label="Time zone" name="schedule_time_zone" value=self.time_zone hint="IANA name, such as Europe/Berlin or UTC" error=self.task.field_error("time_zone")/>
                 {next_runs(self.cron, self.time_zone)}
                 <Field
-                    label=NUMBERS[6].1
+                    label=NUMBER_FIELDS[6].1
                     name="schedule_jitter_seconds"
                     kind="number"
                     value=jitter
                     hint="A random delay, so that clusters do not all start at the same time"
-                    error=self.task.field("jitter_seconds")
+                    error=self.task.field_error("jitter_seconds")
                 />
-                <Select label="Backup storage" name="schedule_vault" value=self.vault options=vaults error=self.task.field("vault")/>
+                <Select label="Backup storage" name="schedule_vault" value=self.vault options=vaults error=self.task.field_error("vault")/>
                 <fieldset class="backup-keeps">
                     <legend>"Retention"</legend>
                     <p class="muted">"Keeps the newest snapshot of each hour, day, week and month, up to these counts. The \
                      newest good snapshot and protected snapshots are always kept. Saving deletes this \
                      schedule's other snapshots."</p>
-                    <div class="backup-numbers">{keep.collect_view()}</div>
+                    <div class="backup-numbers">{retention_fields.collect_view()}</div>
                 </fieldset>
-                {line("Restore drills", "drill", &cron::DRILLS, self.drill_cron, self.task.field("drill_cron"))}
+                {cron_field("Restore drills", "drill", &cron::DRILL_PRESETS, self.drill_cron, self.task.field_error("drill_cron"))}
                 <p class="field-hint">"A drill restores the newest snapshot into a temporary etcd and verifies the key count and \
                  checksum."</p>
-                {sealed(self.vault, self.drill_cron, locked)}
-                {self.drill_place.view("schedule_drill_host", self.task.field("drill_host"))}
+                {undecryptable_warning(self.vault, self.drill_cron, undecryptable)}
+                {self.drill_host.view("schedule_drill_host", self.task.field_error("drill_host"))}
                 <CheckBox label="Enabled" name="schedule_enabled" value=self.enabled/>
-                <ProblemBox problem=self.task.general()/>
+                <ProblemBox problem=self.task.general_error()/>
                 <div class="form-actions">
-                    <Button label="Save" look=Look::Primary submit=true busy=self.task.busy/>
+                    <Button label="Save" variant=ButtonVariant::Primary submit=true busy=self.task.busy/>
                     <Button label="Cancel" on_press=Callback::new(move |()| editing.set(None))/>
                 </div>
             </form>
@@ -221,11 +222,12 @@ impl Form {
 }
 
 /// Says that no drill begins where the chosen vault is one of those that the console cannot decrypt.
-fn sealed(vault: RwSignal<String>, drill_cron: RwSignal<String>, locked: Vec<String>) -> AnyView {
-    let off =
-        memo(move || vault.with(|vault| locked.contains(vault)) && drill_cron.with(|line| !line.trim().is_empty()));
+fn undecryptable_warning(vault: RwSignal<String>, drill_cron: RwSignal<String>, undecryptable: Vec<String>) -> AnyView {
+    let drills_blocked = memo(move || {
+        vault.with(|vault| undecryptable.contains(vault)) && drill_cron.with(|expression| !expression.trim().is_empty())
+    });
     let note = move || {
-        off.get().then(|| {
+        drills_blocked.get().then(|| {
             view! {
                 <div class="note tone-risk">
                     {Icon::Risk.view()}
@@ -241,67 +243,69 @@ fn sealed(vault: RwSignal<String>, drill_cron: RwSignal<String>, locked: Vec<Str
 
 /// When the line comes true next, a moment after somebody stopped typing.
 pub(super) fn next_runs(cron: RwSignal<String>, time_zone: RwSignal<String>) -> AnyView {
-    let (told, asked) = (RwSignal::new(None::<Vec<String>>), StoredValue::new(0_u32));
+    let (run_times, latest_request) = (RwSignal::new(None::<Vec<String>>), StoredValue::new(0_u32));
     Effect::new(move |_| {
-        let (line, zone) = (cron.get(), time_zone.get());
-        asked.update_value(|n| *n += 1);
-        let this = asked.get_value();
-        let ask = move || {
+        let (expression, zone) = (cron.get(), time_zone.get());
+        latest_request.update_value(|n| *n += 1);
+        let request_id = latest_request.get_value();
+        let fetch = move || {
             // Typed on meanwhile, or the dialog is closed.
-            if asked.try_get_value() != Some(this) {
+            if latest_request.try_get_value() != Some(request_id) {
                 return;
             }
-            let (line, zone) = (line.clone(), zone.clone());
+            let (expression, zone) = (expression.clone(), zone.clone());
             spawn_local(async move {
-                let runs = rpc::snapshots::schedule_runs(line, zone).await.unwrap_or_default();
-                if asked.try_get_value() == Some(this) {
-                    let _ = told.try_set(Some(runs.into_iter().map(|run| run.local).collect()));
+                let runs = rpc::snapshots::schedule_runs(expression, zone).await.unwrap_or_default();
+                if latest_request.try_get_value() == Some(request_id) {
+                    let _ = run_times.try_set(Some(runs.into_iter().map(|run| run.local).collect()));
                 }
             });
         };
-        set_timeout(ask, PAUSE);
+        set_timeout(fetch, DEBOUNCE);
     });
-    let words = memo(move || {
-        told.with(|told| match told.as_deref() {
+    let text = memo(move || {
+        run_times.with(|run_times| match run_times.as_deref() {
             // Nobody was asked yet.
             None => String::new(),
             Some([]) => "No upcoming runs: the cron expression or the time zone is invalid.".to_owned(),
-            Some(told) => format!("Next: {}", told.join(" · ")),
+            Some(run_times) => format!("Next: {}", run_times.join(" · ")),
         })
     });
-    view! { <p class="backup-next" role="status">{move || words.get()}</p> }.boxed()
+    view! { <p class="backup-next" role="status">{move || text.get()}</p> }.boxed()
 }
 
 /// A choice of lines, and the line itself where it is one's own.
-pub(super) fn line(
+pub(super) fn cron_field(
     label: &'static str,
     name: &'static str,
     presets: &'static [(&'static str, &'static str)],
     value: RwSignal<String>,
     error: Signal<Option<String>>,
 ) -> AnyView {
-    let known = |line: &str| presets.iter().any(|(preset, _)| *preset == line.trim());
-    let choice = RwSignal::new(value.with_untracked(|line| if known(line) { line.trim() } else { OWN }.to_owned()));
+    let is_preset = |expression: &str| presets.iter().any(|(preset, _)| *preset == expression.trim());
+    let choice = RwSignal::new(
+        value.with_untracked(|expression| if is_preset(expression) { expression.trim() } else { CUSTOM }.to_owned()),
+    );
     let mut options: Vec<(String, String)> =
-        presets.iter().map(|(line, words)| ((*line).to_owned(), (*words).to_owned())).collect();
-    options.push((OWN.to_owned(), "Custom cron expression".to_owned()));
-    Effect::new(move |before: Option<String>| {
-        let chosen = choice.get();
-        if before.is_some_and(|before| before != chosen) && chosen != OWN {
-            value.set(chosen.clone());
+        presets.iter().map(|(expression, description)| ((*expression).to_owned(), (*description).to_owned())).collect();
+    options.push((CUSTOM.to_owned(), "Custom cron expression".to_owned()));
+    Effect::new(move |previous: Option<String>| {
+        let selected = choice.get();
+        if previous.is_some_and(|previous| previous != selected) && selected != CUSTOM {
+            value.set(selected.clone());
         }
-        chosen
+        selected
     });
-    let of_choice = Signal::derive(move || error.get().filter(|_| choice.with(|choice| choice != OWN)));
-    let own = move || {
-        choice.with(|choice| choice == OWN).then(|| {
+    let preset_error = Signal::derive(move || error.get().filter(|_| choice.with(|choice| choice != CUSTOM)));
+    let custom_field = move || {
+        choice.with(|choice| choice == CUSTOM).then(|| {
             let hint = "Minute, hour, day of month, month, day of week: 0 */6 * * *";
             view! { <Field label="Cron expression" name=format!("{name}_cron") value=value mono=true hint=hint error=error/> }
         })
     };
     view! {
-        <Select label=label name=format!("{name}_preset") value=choice options=options error=of_choice/>
-        {move || own()}
+        <Select label=label name=format!("{name}_preset") value=choice options=options error=preset_error/>
+        {move || custom_field()}
     }
     .into_any()
 }
@@ -312,28 +316,28 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn numbers_that_nobody_touched_are_saved_as_they_were() {
-        let mut given = sample::schedule().given;
+    fn unedited_numbers_round_trip() {
+        let mut spec = sample::schedule().settings;
         assert_eq!(
-            read_numbers(&numbers(given.retention, given.jitter_seconds)),
-            Ok((given.retention, given.jitter_seconds))
+            parse_numbers(&format_numbers(spec.retention, spec.jitter_seconds)),
+            Ok((spec.retention, spec.jitter_seconds))
         );
-        (given.retention.max_age_days, given.retention.last) = (Some(0), 0);
+        (spec.retention.max_age_days, spec.retention.last) = (Some(0), 0);
         assert_eq!(
-            read_numbers(&numbers(given.retention, given.jitter_seconds)),
-            Ok((given.retention, given.jitter_seconds))
+            parse_numbers(&format_numbers(spec.retention, spec.jitter_seconds)),
+            Ok((spec.retention, spec.jitter_seconds))
         );
     }
 
     #[test]
-    fn what_is_no_number_is_told_at_its_field_and_nothing_is_none() {
-        let mut typed = numbers(Retention::default(), 60);
-        typed[1] = String::new();
-        typed[5] = " ".into();
-        let (retention, _) = read_numbers(&typed).expect("numbers");
+    fn invalid_numbers_are_field_errors_and_blanks_are_unset() {
+        let mut inputs = format_numbers(Retention::default(), 60);
+        inputs[1] = String::new();
+        inputs[5] = " ".into();
+        let (retention, _) = parse_numbers(&inputs).expect("numbers");
         assert_eq!((retention.hourly, retention.max_age_days), (0, None));
-        (typed[2], typed[6]) = ("x".into(), "-1".into());
-        let wrong = read_numbers(&typed).expect_err("wrong");
-        assert_eq!(wrong.iter().map(|w| w.field.as_str()).collect::<Vec<_>>(), ["daily", "jitter_seconds"]);
+        (inputs[2], inputs[6]) = ("x".into(), "-1".into());
+        let errors = parse_numbers(&inputs).expect_err("wrong");
+        assert_eq!(errors.iter().map(|w| w.field.as_str()).collect::<Vec<_>>(), ["daily", "jitter_seconds"]);
     }
 }

@@ -22,23 +22,23 @@ use quorate_domain::{
 
 /// Whose database it may be.
 #[derive(Clone)]
-pub(crate) enum Of {
+pub(crate) enum UploadTarget {
     /// Of this cluster.
-    One(ClusterId),
+    Fixed(ClusterId),
     /// Of one of these, by their names, or of none of them.
-    Any(Vec<(ClusterId, String)>),
+    Selectable(Vec<(ClusterId, String)>),
 }
 
 /// The dialog; `kept` hears what was taken in.
 pub(crate) fn upload_dialog(
     open: RwSignal<bool>,
-    of: Of,
+    target: UploadTarget,
     vaults: RwSignal<Vec<Vault>>,
-    kept: Callback<Snapshot>,
+    on_uploaded: Callback<Snapshot>,
 ) -> AnyView {
-    let of = StoredValue::new(of);
+    let target = StoredValue::new(target);
     view! {
-        <Dialog open=open title="Upload a snapshot">{move || content(open, of.get_value(), vaults, kept)}</Dialog>
+        <Dialog open=open title="Upload a snapshot">{move || content(open, target.get_value(), vaults, on_uploaded)}</Dialog>
     }
     .boxed()
 }
@@ -48,60 +48,65 @@ pub(super) fn vault_options(vaults: &[Vault]) -> Vec<(String, String)> {
     vaults.iter().map(|vault| (vault.id.to_string(), vault.name.clone())).collect()
 }
 
-fn content(open: RwSignal<bool>, of: Of, vaults: RwSignal<Vec<Vault>>, kept: Callback<Snapshot>) -> AnyView {
+fn content(
+    open: RwSignal<bool>,
+    target: UploadTarget,
+    vaults: RwSignal<Vec<Vault>>,
+    on_uploaded: Callback<Snapshot>,
+) -> AnyView {
     let (upload, task, toasts) = (Upload::new(), Task::new(), Toasts::get());
-    let vaults = vaults.with_untracked(|all| vault_options(all));
+    let vaults = vaults.with_untracked(|vaults| vault_options(vaults));
     let vault = RwSignal::new(vaults.first().map(|(id, _)| id.clone()).unwrap_or_default());
     let name = RwSignal::new(String::new());
-    let cluster = RwSignal::new(match &of {
-        Of::One(cluster) => cluster.to_string(),
-        Of::Any(_) => String::new(),
+    let cluster = RwSignal::new(match &target {
+        UploadTarget::Fixed(cluster) => cluster.to_string(),
+        UploadTarget::Selectable(_) => String::new(),
     });
-    let taken = Callback::new(move |()| {
+    let on_file_selected = Callback::new(move |()| {
         task.run(move || async move {
-            let called = if name.with_untracked(|name| name.trim().is_empty()) {
-                upload.chosen().map(|(file, _)| stem(&file).to_owned()).unwrap_or_default()
+            let snapshot_name = if name.with_untracked(|name| name.trim().is_empty()) {
+                upload.selected_file().map(|(file, _)| stem(&file).to_owned()).unwrap_or_default()
             } else {
                 name.get_untracked()
             };
-            let path = routes::upload_snapshot(&cluster.get_untracked(), &called, &vault.get_untracked());
+            let path = routes::upload_snapshot(&cluster.get_untracked(), &snapshot_name, &vault.get_untracked());
             if let Some(snapshot) = upload.send::<Snapshot>(&path).await? {
-                toasts.say(format!("{} was uploaded and is intact", snapshot.name));
-                kept.try_run(snapshot);
+                toasts.show(format!("{} was uploaded and is intact", snapshot.name));
+                on_uploaded.try_run(snapshot);
                 let _ = open.try_set(false);
             }
             Ok(())
         });
     });
-    let known = match of {
-        Of::One(_) => ().into_any(),
-        Of::Any(clusters) => {
+    let cluster_fields = match target {
+        UploadTarget::Fixed(_) => ().into_any(),
+        UploadTarget::Selectable(clusters) => {
             let mut options = vec![(String::new(), "None of these clusters".to_owned())];
             options.extend(clusters.into_iter().map(|(id, name)| (id.to_string(), name)));
-            let nameless = memo(move || cluster.with(String::is_empty));
-            let named = move || {
-                nameless.get().then(|| {
+            let no_cluster = memo(move || cluster.with(String::is_empty));
+            let name_field = move || {
+                no_cluster.get().then(|| {
                     view! { <Field label="Name" name="upload_name" value=name hint="Defaults to the file name"/> }
                 })
             };
             view! {
                 <Select label="Cluster" name="upload_cluster" value=cluster options=options/>
-                {move || named()}
+                {move || name_field()}
             }
             .into_any()
         }
     };
-    let wrong = task.field("file");
+    let file_error = task.field_error("file");
     let close = Callback::new(move |()| open.set(false));
     view! {
         <p class="muted">
             "A snapshot saved by etcdctl, or a copy of a member's "<code>"member/snap/db"</code>", optionally as .gz, .tar.gz or .zip. The console verifies it during the upload."
         </p>
-        {known}
+        {cluster_fields}
         <Select label="Backup storage" name="upload_vault" value=vault options=vaults/>
-        {upload.view(taken, "verifying the file")}
-        <p class="field-error" role="alert">{move || wrong.get()}</p>
-        <ProblemBox problem=task.general()/>
+        {upload.view(on_file_selected, "verifying the file")}
+        <p class="field-error" role="alert">{move || file_error.get()}</p>
+        <ProblemBox problem=task.general_error()/>
         <div class="form-actions"><Button label="Close" on_press=close/></div>
     }
     .into_any()
@@ -117,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_lends_its_name() {
+    fn stem_strips_file_extensions() {
         assert_eq!((stem("orders.db"), stem("orders"), stem(".db")), ("orders", "orders", ".db"));
     }
 }

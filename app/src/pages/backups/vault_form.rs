@@ -3,8 +3,8 @@
 
 use crate::{
     components::{
-        button::{Button, Look},
-        dialog::{Dialog, open_while},
+        button::{Button, ButtonVariant},
+        dialog::{Dialog, open_while_some},
         field::{CheckBox, Field, Select, TextArea},
         problem::ProblemBox,
         task::Task,
@@ -18,9 +18,9 @@ use crate::{
 use leptos::{ev, prelude::*};
 use quorate_domain::{
     Problem, VaultId,
+    json_u64::JsonU64,
     problem::FieldError,
-    snapshots::{NewVault, S3Credentials, Vault, VaultPlace},
-    wide::Wide,
+    snapshots::{NewVault, S3Credentials, Vault, VaultLocation},
 };
 
 const GIB: u64 = 1 << 30;
@@ -29,20 +29,20 @@ const AWS_CHAIN: &str = "aws_chain";
 
 /// What the dialog is about: a vault, or none for a new one.
 #[derive(Clone, PartialEq)]
-pub(super) struct Editing(pub(super) Option<Vault>);
+pub(super) struct EditedVault(pub(super) Option<Vault>);
 
 /// The dialog; `again` reads the list anew.
-pub(super) fn dialog(editing: RwSignal<Option<Editing>>, again: Callback<()>) -> AnyView {
-    let open = open_while(editing);
+pub(super) fn dialog(editing: RwSignal<Option<EditedVault>>, on_saved: Callback<()>) -> AnyView {
+    let open = open_while_some(editing);
     let title = Signal::derive(move || {
         editing.with(|editing| match editing {
-            Some(Editing(Some(vault))) => format!("Edit {}", vault.name),
+            Some(EditedVault(Some(vault))) => format!("Edit {}", vault.name),
             _ => "Add backup storage".to_owned(),
         })
     });
     view! {
         <Dialog open=open title=title>
-            {move || editing.get().map(|of| Form::new(of.0).view(editing, again))}
+            {move || editing.get().map(|edited| VaultForm::new(edited.0).view(editing, on_saved))}
         </Dialog>
     }
     .boxed()
@@ -50,7 +50,7 @@ pub(super) fn dialog(editing: RwSignal<Option<Editing>>, again: Callback<()>) ->
 
 /// What was typed.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Typed {
+struct VaultInput {
     name: String,
     s3: bool,
     directory: String,
@@ -66,29 +66,31 @@ struct Typed {
     recipient: String,
 }
 
-impl Typed {
-    fn of(vault: &Vault) -> Self {
-        let mut typed = Self {
+impl VaultInput {
+    fn from_vault(vault: &Vault) -> Self {
+        let mut input = Self {
             name: vault.name.clone(),
             budget: vault.budget.map_or_else(String::new, |budget| gib_text(budget.0)),
             recipient: vault.recipient.clone().unwrap_or_default(),
             ..Self::default()
         };
-        match vault.place.clone() {
-            VaultPlace::Local { directory } => typed.directory = directory,
-            VaultPlace::S3 { endpoint, region, bucket, prefix, access_key_id, ca_certificate, checksums, .. } => {
-                typed = Self { s3: true, endpoint, region, bucket, prefix, access_key_id, ..typed };
-                typed = Self { aws_chain: vault.place.uses_aws_chain(), ca_certificate, checksums, ..typed };
+        match vault.location.clone() {
+            VaultLocation::Local { directory } => input.directory = directory,
+            VaultLocation::S3 {
+                endpoint, region, bucket, prefix, access_key_id, ca_certificate, checksums, ..
+            } => {
+                input = Self { s3: true, endpoint, region, bucket, prefix, access_key_id, ..input };
+                input = Self { aws_chain: vault.location.uses_aws_chain(), ca_certificate, checksums, ..input };
             }
         }
-        typed
+        input
     }
 
     /// The vault, or all that is wrong with it.
-    fn vault(&self) -> Result<NewVault, Problem> {
-        let text = |typed: &str| typed.trim().to_owned();
+    fn to_request(&self) -> Result<NewVault, Problem> {
+        let text = |input: &str| input.trim().to_owned();
         let place = if self.s3 {
-            VaultPlace::S3 {
+            VaultLocation::S3 {
                 endpoint: text(&self.endpoint),
                 region: text(&self.region),
                 bucket: text(&self.bucket),
@@ -99,30 +101,36 @@ impl Typed {
                 checksums: self.checksums,
             }
         } else {
-            VaultPlace::Local { directory: text(&self.directory) }
+            VaultLocation::Local { directory: text(&self.directory) }
         };
         let recipient = Some(text(&self.recipient)).filter(|recipient| !recipient.is_empty());
-        let budget = budget(&self.budget);
-        let vault =
-            NewVault { name: text(&self.name), place, budget: budget.as_ref().ok().copied().flatten(), recipient };
-        let wrong: Vec<FieldError> = vault.validate().into_iter().chain(budget.err()).collect();
-        if wrong.is_empty() { Ok(vault) } else { Err(Problem::invalid(wrong)) }
+        let budget = parse_budget(&self.budget);
+        let vault = NewVault {
+            name: text(&self.name),
+            location: place,
+            budget: budget.as_ref().ok().copied().flatten(),
+            recipient,
+        };
+        let errors: Vec<FieldError> = vault.validate().into_iter().chain(budget.err()).collect();
+        if errors.is_empty() { Ok(vault) } else { Err(Problem::invalid(errors)) }
     }
 }
 
 /// Bytes of so many GiB, with at most one digit behind the point.
-fn budget(typed: &str) -> Result<Option<Wide>, FieldError> {
-    let typed = typed.trim();
-    if typed.is_empty() {
+fn parse_budget(input: &str) -> Result<Option<JsonU64>, FieldError> {
+    let input = input.trim();
+    if input.is_empty() {
         return Ok(None);
     }
-    let (whole, tenth) = typed.split_once('.').unwrap_or((typed, "0"));
-    let bytes = match (whole.parse::<u64>(), tenth.len(), tenth.parse::<u64>()) {
-        (Ok(whole), 1, Ok(tenth)) => whole.checked_mul(GIB).and_then(|bytes| bytes.checked_add(tenth * GIB / 10)),
+    let (gib, tenth) = input.split_once('.').unwrap_or((input, "0"));
+    let bytes = match (gib.parse::<u64>(), tenth.len(), tenth.parse::<u64>()) {
+        (Ok(gib), 1, Ok(tenth)) => gib.checked_mul(GIB).and_then(|bytes| bytes.checked_add(tenth * GIB / 10)),
         _ => None,
     };
     let message = "Enter a size in GiB, such as 50 or 1.5, or leave empty for no limit";
-    bytes.map(|bytes| Some(Wide(bytes))).ok_or_else(|| FieldError { field: "budget".into(), message: message.into() })
+    bytes
+        .map(|bytes| Some(JsonU64(bytes)))
+        .ok_or_else(|| FieldError { field: "budget".into(), message: message.into() })
 }
 
 /// The same the other way round; what is no tenth is rounded up, so that saving never makes a budget smaller.
@@ -136,7 +144,7 @@ fn gib_text(bytes: u64) -> String {
 
 /// The dialog's state.
 #[derive(Clone, Copy)]
-struct Form {
+struct VaultForm {
     id: StoredValue<Option<VaultId>>,
     has_identity: bool,
     name: RwSignal<String>,
@@ -160,28 +168,28 @@ struct Form {
     toasts: Toasts,
 }
 
-impl Form {
+impl VaultForm {
     fn new(vault: Option<Vault>) -> Self {
-        let typed = vault.as_ref().map(Typed::of).unwrap_or_default();
+        let input = vault.as_ref().map(VaultInput::from_vault).unwrap_or_default();
         let text = RwSignal::new;
         Self {
             has_identity: vault.as_ref().is_some_and(|vault| vault.has_identity),
             id: StoredValue::new(vault.map(|vault| vault.id)),
-            name: text(typed.name),
-            kind: text(if typed.s3 { "s3" } else { "local" }.to_owned()),
-            directory: text(typed.directory),
-            endpoint: text(typed.endpoint),
-            region: text(typed.region),
-            bucket: text(typed.bucket),
-            prefix: text(typed.prefix),
-            access_key_id: text(typed.access_key_id),
+            name: text(input.name),
+            kind: text(if input.s3 { "s3" } else { "local" }.to_owned()),
+            directory: text(input.directory),
+            endpoint: text(input.endpoint),
+            region: text(input.region),
+            bucket: text(input.bucket),
+            prefix: text(input.prefix),
+            access_key_id: text(input.access_key_id),
             secret: text(String::new()),
             session_token: text(String::new()),
-            credentials: text(if typed.aws_chain { AWS_CHAIN } else { ACCESS_KEY }.to_owned()),
-            ca_certificate: text(typed.ca_certificate),
-            checksums: RwSignal::new(typed.checksums),
-            budget: text(typed.budget),
-            recipient: text(typed.recipient),
+            credentials: text(if input.aws_chain { AWS_CHAIN } else { ACCESS_KEY }.to_owned()),
+            ca_certificate: text(input.ca_certificate),
+            checksums: RwSignal::new(input.checksums),
+            budget: text(input.budget),
+            recipient: text(input.recipient),
             identity: text(String::new()),
             forget_identity: RwSignal::new(false),
             task: Task::new(),
@@ -189,9 +197,9 @@ impl Form {
         }
     }
 
-    fn typed(self) -> Typed {
+    fn input(self) -> VaultInput {
         let text = |signal: RwSignal<String>| signal.get_untracked();
-        Typed {
+        VaultInput {
             name: text(self.name),
             s3: text(self.kind) == "s3",
             directory: text(self.directory),
@@ -209,17 +217,17 @@ impl Form {
     }
 
     /// What the console is told of a secret: none if it stays.
-    fn secret(signal: RwSignal<String>, forget: bool) -> Option<SecretInput> {
-        let typed = signal.get_untracked();
-        let typed = typed.trim();
-        (forget || !typed.is_empty()).then(|| SecretInput::new(if forget { String::new() } else { typed.to_owned() }))
+    fn secret(signal: RwSignal<String>, remove: bool) -> Option<SecretInput> {
+        let input = signal.get_untracked();
+        let input = input.trim();
+        (remove || !input.is_empty()).then(|| SecretInput::new(if remove { String::new() } else { input.to_owned() }))
     }
 
-    fn save(self, editing: RwSignal<Option<Editing>>, again: Callback<()>) {
+    fn save(self, editing: RwSignal<Option<EditedVault>>, on_saved: Callback<()>) {
         self.task.run(move || async move {
-            let vault = self.typed().vault().map_err(AppError)?;
+            let vault = self.input().to_request().map_err(AppError)?;
             // Hidden fields can still hold text from an earlier choice.
-            let uses_key = matches!(vault.place, VaultPlace::S3 { credentials: S3Credentials::AccessKey, .. });
+            let uses_key = matches!(vault.location, VaultLocation::S3 { credentials: S3Credentials::AccessKey, .. });
             let [secret, token] =
                 [self.secret, self.session_token].map(|field| Self::secret(field, false).filter(|_| uses_key));
             let identity = Self::secret(self.identity, self.forget_identity.get_untracked());
@@ -227,17 +235,17 @@ impl Form {
                 Some(id) => rpc::vaults::edit_vault(id, vault, secret, token, identity).await?,
                 None => rpc::vaults::create_vault(vault, secret, token, identity).await?,
             };
-            self.toasts.say(format!("{} was tested and saved", saved.name));
+            self.toasts.show(format!("{} was tested and saved", saved.name));
             let _ = editing.try_set(None);
-            again.try_run(());
+            on_saved.try_run(());
             Ok(())
         });
     }
 
-    fn view(self, editing: RwSignal<Option<Editing>>, again: Callback<()>) -> AnyView {
+    fn view(self, editing: RwSignal<Option<EditedVault>>, on_saved: Callback<()>) -> AnyView {
         let submit = move |event: ev::SubmitEvent| {
             event.prevent_default();
-            self.save(editing, again);
+            self.save(editing, on_saved);
         };
         let s3 = memo(move || self.kind.with(|kind| kind == "s3"));
         let kinds = vec![
@@ -246,22 +254,22 @@ impl Form {
         ];
         view! {
             <form class="form" on:submit=submit>
-                <Field label="Name" name="vault_name" value=self.name error=self.task.field("name")/>
+                <Field label="Name" name="vault_name" value=self.name error=self.task.field_error("name")/>
                 <Select label="Type" name="vault_kind" value=self.kind options=kinds/>
-                {move || if s3.get() { self.s3() } else { self.local() }}
+                {move || if s3.get() { self.s3_fields() } else { self.local_fields() }}
                 <Field
                     label="Size limit (GiB)"
                     name="vault_budget"
                     value=self.budget
                     hint="Total for all snapshots. A snapshot that would exceed it is not started. Leave empty for \
                      no limit."
-                    error=self.task.field("budget")
+                    error=self.task.field_error("budget")
                 />
-                {self.encryption()}
-                <ProblemBox problem=self.task.general()/>
+                {self.encryption_fields()}
+                <ProblemBox problem=self.task.general_error()/>
                 <p class="muted" role="status">{move || self.task.busy.get().then_some("Writing, reading and deleting a test file…")}</p>
                 <div class="form-actions">
-                    <Button label="Test and save" look=Look::Primary submit=true busy=self.task.busy/>
+                    <Button label="Test and save" variant=ButtonVariant::Primary submit=true busy=self.task.busy/>
                     <Button label="Cancel" on_press=Callback::new(move |()| editing.set(None))/>
                 </div>
             </form>
@@ -269,34 +277,34 @@ impl Form {
         .boxed()
     }
 
-    fn local(self) -> AnyView {
+    fn local_fields(self) -> AnyView {
         let hint = "An absolute path. The directory is created if needed, and only the console's user can read it.";
         view! {
-            <Field label="Directory" name="vault_directory" value=self.directory mono=true hint=hint error=self.task.field("directory")/>
+            <Field label="Directory" name="vault_directory" value=self.directory mono=true hint=hint error=self.task.field_error("directory")/>
         }
         .into_any()
     }
 
-    fn s3(self) -> AnyView {
+    fn s3_fields(self) -> AnyView {
         let uses_key = memo(move || self.credentials.with(|source| source == ACCESS_KEY));
         let sources = [(ACCESS_KEY, "Access key"), (AWS_CHAIN, "AWS credential chain")];
         let sources = sources.map(|(value, label)| (value.to_owned(), label.to_owned())).to_vec();
-        let checksums_error = self.task.field("checksums");
+        let checksums_error = self.task.field_error("checksums");
         view! {
-            <Field label="Endpoint" name="vault_endpoint" value=self.endpoint mono=true placeholder="https://s3.example.org" hint="Leave empty for the region's AWS endpoint" error=self.task.field("endpoint")/>
-            <Field label="Region" name="vault_region" value=self.region mono=true hint="Leave empty if the service has no regions" error=self.task.field("region")/>
-            <Field label="Bucket" name="vault_bucket" value=self.bucket mono=true error=self.task.field("bucket")/>
-            <Field label="Prefix" name="vault_prefix" value=self.prefix mono=true hint="Optional prefix for all object names" error=self.task.field("prefix")/>
-            <Select label="Credentials" name="vault_credentials" value=self.credentials options=sources hint="The chain uses the environment, profile or IAM role of the console's process." error=self.task.field("credentials")/>
-            {move || uses_key.get().then(|| self.access_key())}
-            <TextArea label="CA certificate" name="vault_ca_certificate" value=self.ca_certificate rows=3 hint="PEM. Only for an endpoint with a private CA." error=self.task.field("ca_certificate")/>
+            <Field label="Endpoint" name="vault_endpoint" value=self.endpoint mono=true placeholder="https://s3.example.org" hint="Leave empty for the region's AWS endpoint" error=self.task.field_error("endpoint")/>
+            <Field label="Region" name="vault_region" value=self.region mono=true hint="Leave empty if the service has no regions" error=self.task.field_error("region")/>
+            <Field label="Bucket" name="vault_bucket" value=self.bucket mono=true error=self.task.field_error("bucket")/>
+            <Field label="Prefix" name="vault_prefix" value=self.prefix mono=true hint="Optional prefix for all object names" error=self.task.field_error("prefix")/>
+            <Select label="Credentials" name="vault_credentials" value=self.credentials options=sources hint="The chain uses the environment, profile or IAM role of the console's process." error=self.task.field_error("credentials")/>
+            {move || uses_key.get().then(|| self.access_key_fields())}
+            <TextArea label="CA certificate" name="vault_ca_certificate" value=self.ca_certificate rows=3 hint="PEM. Only for an endpoint with a private CA." error=self.task.field_error("ca_certificate")/>
             <CheckBox label="Send upload checksums (for Object Lock; always on for AWS)" name="vault_checksums" value=self.checksums/>
             {move || checksums_error.get().map(|error| view! { <p class="field-error" role="alert">{error}</p> })}
         }
         .into_any()
     }
 
-    fn access_key(self) -> AnyView {
+    fn access_key_fields(self) -> AnyView {
         let stored = self.id.with_value(Option::is_some);
         let hint = if stored {
             "Leave empty to keep the stored key and token."
@@ -304,27 +312,27 @@ impl Form {
             "Stored encrypted and never shown again."
         };
         view! {
-            <Field label="Access key ID" name="vault_access_key_id" value=self.access_key_id mono=true error=self.task.field("access_key_id")/>
-            <Field label="Secret access key" name="vault_secret" kind="password" autocomplete="new-password" value=self.secret hint=hint error=self.task.field("secret_access_key")/>
-            <Field label="Session token" name="vault_session_token" kind="password" autocomplete="new-password" value=self.session_token hint="Only for temporary keys. Backups fail when the token expires." error=self.task.field("session_token")/>
+            <Field label="Access key ID" name="vault_access_key_id" value=self.access_key_id mono=true error=self.task.field_error("access_key_id")/>
+            <Field label="Secret access key" name="vault_secret" kind="password" autocomplete="new-password" value=self.secret hint=hint error=self.task.field_error("secret_access_key")/>
+            <Field label="Session token" name="vault_session_token" kind="password" autocomplete="new-password" value=self.session_token hint="Only for temporary keys. Backups fail when the token expires." error=self.task.field_error("session_token")/>
         }
         .into_any()
     }
 
-    fn encryption(self) -> AnyView {
+    fn encryption_fields(self) -> AnyView {
         let hint = if self.has_identity {
             "AGE-SECRET-KEY-…. Leave empty to keep the stored identity."
         } else {
             "AGE-SECRET-KEY-…, stored encrypted. Without it, the console can take and download snapshots, but \
              cannot open, test or restore them."
         };
-        let forget = self.has_identity.then(|| {
+        let remove_checkbox = self.has_identity.then(|| {
             view! { <CheckBox label="Remove the stored identity" name="vault_forget_identity" value=self.forget_identity/> }
         });
         view! {
-            <Field label="age recipient" name="vault_recipient" value=self.recipient mono=true placeholder="age1…" hint="Public key that encrypts new snapshots. Leave empty for no encryption." error=self.task.field("recipient")/>
-            <Field label="age identity" name="vault_identity" kind="password" autocomplete="new-password" value=self.identity hint=hint error=self.task.field("identity")/>
-            {forget}
+            <Field label="age recipient" name="vault_recipient" value=self.recipient mono=true placeholder="age1…" hint="Public key that encrypts new snapshots. Leave empty for no encryption." error=self.task.field_error("recipient")/>
+            <Field label="age identity" name="vault_identity" kind="password" autocomplete="new-password" value=self.identity hint=hint error=self.task.field_error("identity")/>
+            {remove_checkbox}
         }
         .into_any()
     }
@@ -336,16 +344,16 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn a_vault_that_nobody_touched_is_saved_as_it_was() {
+    fn unedited_vault_round_trips() {
         let mut vault = sample::vault();
-        let of = |vault: &Vault| NewVault {
+        let to_request = |vault: &Vault| NewVault {
             name: vault.name.clone(),
-            place: vault.place.clone(),
+            location: vault.location.clone(),
             budget: vault.budget,
             recipient: vault.recipient.clone(),
         };
-        assert_eq!(Typed::of(&vault).vault(), Ok(of(&vault)));
-        vault.place = VaultPlace::S3 {
+        assert_eq!(VaultInput::from_vault(&vault).to_request(), Ok(to_request(&vault)));
+        vault.location = VaultLocation::S3 {
             endpoint: "https://s3.example.org".into(),
             region: "eu".into(),
             bucket: "b".into(),
@@ -356,27 +364,27 @@ mod tests {
             checksums: true,
         };
         (vault.budget, vault.recipient) = (None, None);
-        assert_eq!(Typed::of(&vault).vault(), Ok(of(&vault)));
+        assert_eq!(VaultInput::from_vault(&vault).to_request(), Ok(to_request(&vault)));
     }
 
     #[test]
-    fn budgets_are_typed_in_gib() {
-        assert_eq!(budget(" 2 "), Ok(Some(Wide(2 * GIB))));
-        assert_eq!(budget("1.5"), Ok(Some(Wide(GIB + GIB / 2))));
-        assert_eq!(budget(""), Ok(None));
+    fn parses_and_formats_budgets_in_gib() {
+        assert_eq!(parse_budget(" 2 "), Ok(Some(JsonU64(2 * GIB))));
+        assert_eq!(parse_budget("1.5"), Ok(Some(JsonU64(GIB + GIB / 2))));
+        assert_eq!(parse_budget(""), Ok(None));
         for bad in ["x", "-1", "1.55", "1.", "99999999999999999999"] {
-            assert!(budget(bad).is_err(), "{bad}");
+            assert!(parse_budget(bad).is_err(), "{bad}");
         }
         for tenths in ["0.1", "1.5", "7", "12.9"] {
-            let bytes = budget(tenths).expect("a budget").expect("a bound");
+            let bytes = parse_budget(tenths).expect("a budget").expect("a bound");
             assert_eq!(gib_text(bytes.0), tenths);
         }
     }
 
     #[test]
-    fn all_that_is_wrong_is_told_at_once() {
-        let typed = Typed { s3: true, budget: "much".into(), ..Typed::default() };
-        let problem = typed.vault().expect_err("wrong");
+    fn reports_all_invalid_fields_at_once() {
+        let input = VaultInput { s3: true, budget: "much".into(), ..VaultInput::default() };
+        let problem = input.to_request().expect_err("wrong");
         for field in ["name", "bucket", "access_key_id", "budget"] {
             assert!(problem.message_for(field).is_some(), "{field}");
         }

@@ -1,15 +1,15 @@
 //! Vaults: where snapshots are kept, how full they are, and whether they can be used. Making and changing one is in `vault_form`.
 //! Invariant: what a vault holds is said beside it: every secret of the clusters it keeps snapshots of.
 
-use super::vault_form::{self, Editing};
+use super::vault_form::{self, EditedVault};
 use crate::{
     components::{
         badge::Tone,
-        button::{Button, Look},
-        dialog::open_while,
+        button::{Button, ButtonVariant},
+        confirm::ConfirmDialog,
+        dialog::open_while_some,
         icon::Icon,
         problem::ProblemBox,
-        sure::Sure,
         table::{Cell, Column, DataTable, Row, RowAction},
         task::Task,
         toast::Toasts,
@@ -24,7 +24,7 @@ use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     Action,
     live::LiveMessage,
-    snapshots::{SnapshotState, Vault, VaultPlace},
+    snapshots::{SnapshotState, Vault, VaultLocation},
 };
 
 const COLUMNS: [Column; 7] = [
@@ -38,10 +38,10 @@ const COLUMNS: [Column; 7] = [
 ];
 
 /// Where a vault is, as a person would say it.
-pub(crate) fn place_words(place: &VaultPlace) -> String {
+pub(crate) fn location_text(place: &VaultLocation) -> String {
     match place {
-        VaultPlace::Local { directory } => directory.clone(),
-        VaultPlace::S3 { endpoint, bucket, prefix, .. } => {
+        VaultLocation::Local { directory } => directory.clone(),
+        VaultLocation::S3 { endpoint, bucket, prefix, .. } => {
             let endpoint = if endpoint.is_empty() { "AWS" } else { endpoint };
             let slash = if prefix.is_empty() { "" } else { "/" };
             format!("{bucket}{slash}{prefix} at {endpoint}")
@@ -60,7 +60,7 @@ fn used_cell(vault: &Vault) -> Cell {
     }
 }
 
-fn encryption(vault: &Vault) -> Cell {
+fn encryption_cell(vault: &Vault) -> Cell {
     match (&vault.recipient, vault.has_identity) {
         (None, _) => Cell::Muted("none".into()),
         (Some(_), true) => Cell::Text("age, identity stored".into()),
@@ -71,14 +71,14 @@ fn encryption(vault: &Vault) -> Cell {
     }
 }
 
-fn row(vault: &Vault, manage: bool) -> Row {
+fn row(vault: &Vault, can_manage: bool) -> Row {
     let state = if vault.problem.is_empty() {
         Cell::Badge { tone: Tone::Ok, text: "available".into() }
     } else {
         Cell::Badge { tone: Tone::Bad, text: vault.problem.clone() }
     };
     let button = |id, label| RowAction { id, label };
-    let buttons = if manage {
+    let buttons = if can_manage {
         Cell::Actions(vec![button("try", "Test"), button("change", "Edit…"), button("delete", "Remove…")])
     } else {
         Cell::Empty
@@ -87,69 +87,70 @@ fn row(vault: &Vault, manage: bool) -> Row {
         key: vault.id.to_string(),
         cells: vec![
             Cell::Text(vault.name.clone()),
-            Cell::Mono(place_words(&vault.place)),
+            Cell::Mono(location_text(&vault.location)),
             state,
             Cell::count(vault.snapshots.into()),
             used_cell(vault),
-            encryption(vault),
+            encryption_cell(vault),
             buttons,
         ],
     }
 }
 
 /// Reads all vaults anew.
-fn reread(vaults: RwSignal<Vec<Vault>>) {
+fn reload(vaults: RwSignal<Vec<Vault>>) {
     spawn_local(async move {
-        if let Ok(all) = rpc::vaults::vaults().await {
-            let _ = vaults.try_set(all);
+        if let Ok(loaded) = rpc::vaults::vaults().await {
+            let _ = vaults.try_set(loaded);
         }
     });
 }
 
 /// Keeps what vaults hold right while snapshots come and go.
-pub(super) fn follow(vaults: RwSignal<Vec<Vault>>) {
+pub(super) fn reload_on_snapshot_change(vaults: RwSignal<Vec<Vault>>) {
     let apply = move |message| match message {
-        LiveMessage::Snapshot { snapshot } if snapshot.state != SnapshotState::Taking => reread(vaults),
-        LiveMessage::SnapshotGone { .. } => reread(vaults),
+        LiveMessage::Snapshot { snapshot } if snapshot.state != SnapshotState::Taking => reload(vaults),
+        LiveMessage::SnapshotGone { .. } => reload(vaults),
         _ => {}
     };
-    Live::get().keep_current(move || reread(vaults), apply);
+    Live::get().keep_current(move || reload(vaults), apply);
 }
 
 /// The panel.
 pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
-    let manage = Session::get().may(Action::ManageSnapshots);
-    let (editing, deleting) = (RwSignal::new(None::<Editing>), RwSignal::new(None::<Vault>));
+    let can_manage = Session::get().can(Action::ManageSnapshots);
+    let (editing, deleting) = (RwSignal::new(None::<EditedVault>), RwSignal::new(None::<Vault>));
     let (task, toasts) = (Task::new(), Toasts::get());
-    let rows = memo(move || vaults.with(|all| all.iter().map(|vault| row(vault, manage)).collect::<Vec<_>>()));
-    let again = Callback::new(move |()| reread(vaults));
-    let attempt = move |vault: Vault| {
+    let rows =
+        memo(move || vaults.with(|vaults| vaults.iter().map(|vault| row(vault, can_manage)).collect::<Vec<_>>()));
+    let on_change = Callback::new(move |()| reload(vaults));
+    let test_vault = move |vault: Vault| {
         task.run(move || {
             let vault = vault.clone();
             async move {
-                let tried = rpc::vaults::try_vault(vault.id).await?;
-                toasts.say(if tried.problem.is_empty() {
-                    format!("{} works: a test file was written, read and deleted", tried.name)
+                let tested = rpc::vaults::test_vault(vault.id).await?;
+                toasts.show(if tested.problem.is_empty() {
+                    format!("{} works: a test file was written, read and deleted", tested.name)
                 } else {
-                    format!("{} is unavailable. See the State column for the error", tried.name)
+                    format!("{} is unavailable. See the State column for the error", tested.name)
                 });
-                again.try_run(());
+                on_change.try_run(());
                 Ok(())
             }
         });
     };
     let on_action = Callback::new(move |(key, action): (String, &'static str)| {
-        let vault = vaults.with_untracked(|all| all.iter().find(|vault| vault.id.as_str() == key).cloned());
+        let vault = vaults.with_untracked(|vaults| vaults.iter().find(|vault| vault.id.as_str() == key).cloned());
         let Some(vault) = vault else { return };
         match action {
-            "try" => attempt(vault),
-            "change" => editing.set(Some(Editing(Some(vault)))),
+            "try" => test_vault(vault),
+            "change" => editing.set(Some(EditedVault(Some(vault)))),
             _ => deleting.set(Some(vault)),
         }
     });
-    let add = manage.then(|| {
-        let press = Callback::new(move |()| editing.set(Some(Editing(None))));
-        view! { <Button label="Add backup storage" on_press=press/> }.into_any()
+    let add = can_manage.then(|| {
+        let on_press = Callback::new(move |()| editing.set(Some(EditedVault(None))));
+        view! { <Button label="Add backup storage" on_press=on_press/> }.into_any()
     });
     view! {
         <section class="panel" aria-label="Backup storage">
@@ -162,35 +163,35 @@ pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
             <ProblemBox problem=task.problem/>
             <DataTable caption="Backup storage" columns=&COLUMNS rows=rows on_action=on_action/>
         </section>
-        {vault_form::dialog(editing, again)}
-        {sure(deleting, again)}
+        {vault_form::dialog(editing, on_change)}
+        {remove_dialog(deleting, on_change)}
     }
     .boxed()
 }
 
-fn sure(deleting: RwSignal<Option<Vault>>, again: Callback<()>) -> AnyView {
-    let (open, task, toasts) = (open_while(deleting), Task::new(), Toasts::get());
+fn remove_dialog(deleting: RwSignal<Option<Vault>>, on_change: Callback<()>) -> AnyView {
+    let (open, task, toasts) = (open_while_some(deleting), Task::new(), Toasts::get());
     let title = Signal::derive(move || {
         deleting.with(|v| v.as_ref().map_or(String::new(), |v| format!("Remove {} from the console?", v.name)))
     });
-    let forget = Callback::new(move |()| {
+    let remove = Callback::new(move |()| {
         let Some(id) = deleting.with_untracked(|v| v.as_ref().map(|v| v.id.clone())) else { return };
         task.run(move || {
             let id = id.clone();
             async move {
                 rpc::vaults::delete_vault(id).await?;
-                toasts.say("The backup storage was removed from the console. Its files were not deleted");
+                toasts.show("The backup storage was removed from the console. Its files were not deleted");
                 let _ = deleting.try_set(None);
-                again.try_run(());
+                on_change.try_run(());
                 Ok(())
             }
         });
     });
     view! {
-        <Sure open=open title=title yes="Remove" task=task on_yes=forget look=Look::Danger>
+        <ConfirmDialog open=open title=title confirm_label="Remove" task=task on_confirm=remove variant=ButtonVariant::Danger>
             <p>"The console deletes the settings and credentials of this storage. The storage must have no \
              snapshots, and no schedule may use it."</p>
-        </Sure>
+        </ConfirmDialog>
     }
     .boxed()
 }
@@ -201,15 +202,15 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn a_vault_says_where_it_is_how_full_and_whether_it_can_be_opened() {
+    fn vault_row_shows_location_usage_and_encryption() {
         let mut vault = sample::vault();
-        let shown = |vault: &Vault| row(vault, true).cells.iter().map(Cell::search_text).collect::<Vec<_>>();
-        assert_eq!(shown(&vault).len(), COLUMNS.len());
-        assert_eq!(shown(&vault)[1..5], ["/srv/vault", "available", "1", "8 KiB of 10 GiB"]);
-        assert!(shown(&vault)[5].contains("no identity"));
+        let cell_texts = |vault: &Vault| row(vault, true).cells.iter().map(Cell::search_text).collect::<Vec<_>>();
+        assert_eq!(cell_texts(&vault).len(), COLUMNS.len());
+        assert_eq!(cell_texts(&vault)[1..5], ["/srv/vault", "available", "1", "8 KiB of 10 GiB"]);
+        assert!(cell_texts(&vault)[5].contains("no identity"));
         vault.problem = "The disk is full".into();
         (vault.recipient, vault.budget) = (None, None);
-        vault.place = VaultPlace::S3 {
+        vault.location = VaultLocation::S3 {
             endpoint: String::new(),
             region: String::new(),
             bucket: "backups".into(),
@@ -219,11 +220,11 @@ mod tests {
             ca_certificate: String::new(),
             checksums: false,
         };
-        assert_eq!(shown(&vault)[1..6], ["backups/etcd at AWS", "The disk is full", "1", "8 KiB", "none"]);
+        assert_eq!(cell_texts(&vault)[1..6], ["backups/etcd at AWS", "The disk is full", "1", "8 KiB", "none"]);
     }
 
     #[test]
-    fn who_may_not_manage_has_no_buttons() {
+    fn hides_buttons_without_the_manage_permission() {
         assert_eq!(row(&sample::vault(), false).cells.last(), Some(&Cell::Empty));
     }
 }

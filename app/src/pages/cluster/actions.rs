@@ -1,13 +1,13 @@
 //! The Actions menu in a cluster's header, and the controls that start membership changes.
 
-use super::{Forget, capabilities::Capabilities, connection, notes, two_persons};
+use super::{RemoveClusterDialog, capabilities::Capabilities, connection, notes, two_person_rule};
 use crate::{
     components::{
         badge::Tone,
-        button::{Button, Look, link_button},
-        host_choice::why_not,
+        button::{Button, ButtonVariant, link_button},
+        host_choice::unavailable_reason,
         icon::Icon,
-        menu::{Does, Entry, menu},
+        menu::{MenuAction, MenuEntry, menu},
     },
     data::{Boxed, memo},
     kinds,
@@ -25,55 +25,59 @@ use quorate_domain::{
 };
 
 /// The maximum number of hosts offered below the members table. The wizard lists all hosts.
-const HOSTS_OFFERED: usize = 6;
+const MAX_HOSTS_OFFERED: usize = 6;
 
 /// The Actions menu and its dialogs.
 pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
     let session = Session::get();
-    let may = |action| session.may_in(Some(&id), action);
-    let (tend, dangerous, forget) = (may(Action::TendClusters), may(Action::RunDangerous), may(Action::ForgetClusters));
+    let may = |action| session.can_in(Some(&id), action);
+    let (can_configure, can_run_dangerous, can_remove) =
+        (may(Action::ConfigureClusters), may(Action::RunDangerous), may(Action::ForgetClusters));
     let (labels, maintenance) = (RwSignal::new(false), RwSignal::new(false));
     let (rule, removal, connect) = (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
-    let opens = |dialog: RwSignal<bool>| Does::Press(Callback::new(move |()| dialog.set(true)));
+    let open_dialog = |dialog: RwSignal<bool>| MenuAction::Run(Callback::new(move |()| dialog.set(true)));
     let capabilities = Capabilities::get();
-    let starts = |kind| {
-        Does::GoUnless(Signal::stored(kinds::path(&id, kind, None)), Signal::derive(move || capabilities.refusal(kind)))
+    let start_operation = |kind| {
+        MenuAction::ConditionalLink(
+            Signal::stored(kinds::path(&id, kind, None)),
+            Signal::derive(move || capabilities.refusal(kind)),
+        )
     };
     let (tls, plain_peers) = view.with_untracked(|v| {
         (v.scheme == Scheme::Https, v.members.iter().flat_map(|m| &m.peer_urls).any(|url| url.starts_with("http:")))
     });
-    let entries: Vec<Entry> = [
-        (tend, "Edit labels…", opens(labels)),
-        (tend, "Maintenance window…", opens(maintenance)),
-        (dangerous, "Two-person rule…", opens(rule)),
-        (dangerous, "Connection…", opens(connect)),
-        (dangerous && (!tls || plain_peers), "Enable TLS…", starts(OperationKind::EnableTls)),
-        (dangerous && tls, "Renew certificates…", starts(OperationKind::RenewCertificates)),
-        (dangerous && tls, "Rotate CA…", starts(OperationKind::RotateCa)),
-        (dangerous, "Upgrade etcd…", starts(OperationKind::UpgradeCluster)),
-        (dangerous, "Downgrade etcd…", starts(OperationKind::DowngradeCluster)),
-        (dangerous, "Uninstall cluster…", starts(OperationKind::UninstallCluster)),
-        (forget, "Remove from console…", opens(removal)),
+    let entries: Vec<MenuEntry> = [
+        (can_configure, "Edit labels…", open_dialog(labels)),
+        (can_configure, "Maintenance window…", open_dialog(maintenance)),
+        (can_run_dangerous, "Two-person rule…", open_dialog(rule)),
+        (can_run_dangerous, "Connection…", open_dialog(connect)),
+        (can_run_dangerous && (!tls || plain_peers), "Enable TLS…", start_operation(OperationKind::EnableTls)),
+        (can_run_dangerous && tls, "Renew certificates…", start_operation(OperationKind::RenewCertificates)),
+        (can_run_dangerous && tls, "Rotate CA…", start_operation(OperationKind::RotateCa)),
+        (can_run_dangerous, "Upgrade etcd…", start_operation(OperationKind::UpgradeCluster)),
+        (can_run_dangerous, "Downgrade etcd…", start_operation(OperationKind::DowngradeCluster)),
+        (can_run_dangerous, "Uninstall cluster…", start_operation(OperationKind::UninstallCluster)),
+        (can_remove, "Remove from console…", open_dialog(removal)),
     ]
     .into_iter()
-    .filter_map(|(allowed, label, does)| allowed.then_some((label, does)))
+    .filter_map(|(allowed, label, action)| allowed.then_some((label, action)))
     .collect();
     if entries.is_empty() {
         return ().into_any();
     }
     let content = view! { <span>"Actions"</span>{Icon::Down.view()} }.into_any();
     let button = menu("Actions", ("button", content), Signal::stored(String::new()), entries);
-    let note_dialogs = tend.then(|| notes::dialogs(view.clone(), labels, maintenance));
-    let rule_dialog = dangerous.then(|| two_persons::dialog(view.clone(), rule));
-    let connection_dialog = dangerous.then(|| connection::dialog(view.clone(), connect));
-    let removal_dialog = forget.then(|| view! { <Forget view=view open=removal/> }.boxed());
+    let note_dialogs = can_configure.then(|| notes::dialogs(view.clone(), labels, maintenance));
+    let rule_dialog = can_run_dangerous.then(|| two_person_rule::dialog(view.clone(), rule));
+    let connection_dialog = can_run_dangerous.then(|| connection::dialog(view.clone(), connect));
+    let removal_dialog = can_remove.then(|| view! { <RemoveClusterDialog view=view open=removal/> }.boxed());
     view! { <div class="page-actions">{button}{note_dialogs}{rule_dialog}{connection_dialog}{removal_dialog}</div> }
         .boxed()
 }
 
 /// Why members cannot be changed or restarted now, if they cannot.
-pub(super) fn blocked(view: &ClusterView) -> Option<&'static str> {
+pub(super) fn blocked_reason(view: &ClusterView) -> Option<&'static str> {
     match view.health_reason() {
         HealthReason::NoQuorum => Some("Adding, removing and restarting members requires quorum."),
         HealthReason::Unreachable => Some("Adding, removing and restarting members requires a reachable majority."),
@@ -84,25 +88,25 @@ pub(super) fn blocked(view: &ClusterView) -> Option<&'static str> {
 /// The buttons above the members table. A button that cannot work is disabled, and the reason is shown.
 pub(super) fn member_buttons(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
-    let reason = memo(move || view.with(blocked));
+    let reason = memo(move || view.with(blocked_reason));
     let capabilities = Capabilities::get();
     let buttons = move || {
-        let mut why = None;
-        let mut button = |look: Look, kind, label: &'static str| match reason
+        let mut last_refusal = None;
+        let mut button = |look: ButtonVariant, kind, label: &'static str| match reason
             .get()
             .map(str::to_owned)
             .or_else(|| capabilities.refusal(kind))
         {
             Some(refusal) => {
-                why = Some(refusal);
-                view! { <Button label=label look=look disabled=true/> }.boxed()
+                last_refusal = Some(refusal);
+                view! { <Button label=label variant=look disabled=true/> }.boxed()
             }
             None => link_button(look, kinds::path(&id, kind, None), label),
         };
-        let restart = button(Look::Plain, OperationKind::RollingRestart, "Rolling restart");
-        let shrink = button(Look::Plain, OperationKind::ShrinkCluster, "Shrink…");
-        let add = button(Look::Primary, OperationKind::AddMember, "Add members");
-        let note = why.map(|text| view! { <p class="muted actions-reason">{text}</p> }.boxed());
+        let restart = button(ButtonVariant::Plain, OperationKind::RollingRestart, "Rolling restart");
+        let shrink = button(ButtonVariant::Plain, OperationKind::ShrinkCluster, "Shrink…");
+        let add = button(ButtonVariant::Primary, OperationKind::AddMember, "Add members");
+        let note = last_refusal.map(|text| view! { <p class="muted actions-reason">{text}</p> }.boxed());
         view! { {note}{restart}{shrink}{add} }.into_any()
     };
     view! { {move || buttons()} }.into_any()
@@ -110,7 +114,7 @@ pub(super) fn member_buttons(view: ClusterSignal) -> AnyView {
 
 /// Whether `host` is unused, reachable and has no failed check.
 fn is_ready(host: &HostSummary) -> bool {
-    why_not(host, false).is_none() && matches!(host_state(host).0, Tone::Ok | Tone::Risk)
+    unavailable_reason(host, false).is_none() && matches!(host_state(host).0, Tone::Ok | Tone::Risk)
 }
 
 /// A link for each ready host, which opens the plan that adds it with the default options.
@@ -118,13 +122,13 @@ pub(super) fn ready_hosts(view: ClusterSignal) -> AnyView {
     let wizard = view.with_untracked(|v| routes::add_member(&v.id));
     let capabilities = Capabilities::get();
     let possible = memo(move || {
-        view.with(|v| v.operation.is_none() && blocked(v).is_none())
+        view.with(|v| v.operation.is_none() && blocked_reason(v).is_none())
             && capabilities.refusal(OperationKind::AddMember).is_none()
     });
     let hosts = reachable_hosts(is_ready);
     let offers = memo(move || {
         let offer = |host: &HostSummary| (format!("{wizard}?host={}", host.id), format!("Add {}", host.name));
-        hosts.with(|all| all.iter().take(HOSTS_OFFERED).map(offer).collect::<Vec<_>>())
+        hosts.with(|hosts| hosts.iter().take(MAX_HOSTS_OFFERED).map(offer).collect::<Vec<_>>())
     });
     let row = move || {
         let offered = offers.get();
@@ -134,7 +138,8 @@ pub(super) fn ready_hosts(view: ClusterSignal) -> AnyView {
 }
 
 fn offer_row(offers: Vec<(String, String)>) -> AnyView {
-    let link = |(href, label): (String, String)| view! { <a class=Look::Plain.class() href=href>{label}</a> }.boxed();
+    let link =
+        |(href, label): (String, String)| view! { <a class=ButtonVariant::Plain.class() href=href>{label}</a> }.boxed();
     let links = offers.into_iter().map(link).collect_view();
     view! {
         <div class="form-actions ready-hosts" role="group" aria-label="Available hosts">
@@ -152,7 +157,7 @@ mod tests {
 
     #[test]
     fn membership_changes_are_blocked_only_without_quorum() {
-        let is_blocked = |healthy| blocked(&sample::view("demo", 3, healthy)).is_some();
+        let is_blocked = |healthy| blocked_reason(&sample::view("demo", 3, healthy)).is_some();
         assert_eq!([is_blocked(3), is_blocked(2), is_blocked(1)], [false, false, true]);
     }
 }

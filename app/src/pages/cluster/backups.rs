@@ -1,10 +1,10 @@
 //! The tab of a cluster's backups, below its head. What is shown there is in `pages::backups`.
 
-use super::{gone, head, seeded};
+use super::{cluster_header, cluster_not_found, seed_cluster};
 use crate::{
     components::load::load,
-    data::{Boxed, Data},
-    pages::{backups::of_cluster, no_such, path_id},
+    data::{Boxed, PageData},
+    pages::{backups::cluster_backups_view, not_found_error, path_id},
     rpc,
 };
 use leptos::prelude::*;
@@ -13,18 +13,18 @@ use quorate_domain::ClusterId;
 /// The page.
 #[component]
 pub(crate) fn Backups() -> AnyView {
-    let data = Data::keyed(path_id(), |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| no_such("cluster"))?;
+    let data = PageData::keyed(path_id(), |id| async move {
+        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
         let page = rpc::clusters::cluster(id.clone()).await?;
         let backups = rpc::snapshots::backups(id.clone()).await?;
-        Ok((page, backups, rpc::opened::drills(Some(id)).await?))
+        Ok((page, backups, rpc::opened_snapshots::drills(Some(id)).await?))
     });
     load(data, |(page, backups, drills)| {
         let id = page.view.id.clone();
-        let Some(view) = seeded(page) else { return gone() };
+        let Some(view) = seed_cluster(page) else { return cluster_not_found() };
         view! {
-            {head(view)}
-            {of_cluster(&id, backups, drills)}
+            {cluster_header(view)}
+            {cluster_backups_view(&id, backups, drills)}
         }
         .boxed()
     })

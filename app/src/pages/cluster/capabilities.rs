@@ -24,16 +24,16 @@ pub(crate) struct Capabilities {
 impl Capabilities {
     /// Makes `list` available to the page, and reloads it when an operation on the cluster ends.
     pub(super) fn provide(id: &ClusterId, list: Vec<Capability>) {
-        let new = Self { cluster: StoredValue::new(id.clone()), list: RwSignal::new(list) };
-        provide_context(new);
+        let capabilities = Self { cluster: StoredValue::new(id.clone()), list: RwSignal::new(list) };
+        provide_context(capabilities);
         let id = id.clone();
         Live::get().subscribe(
             || {},
             move |message| match message {
                 LiveMessage::Operation { summary, .. }
-                    if summary.cluster.as_ref() == Some(&id) && !summary.state.unfinished() =>
+                    if summary.cluster.as_ref() == Some(&id) && !summary.state.is_unfinished() =>
                 {
-                    new.reload();
+                    capabilities.reload();
                 }
                 _ => {}
             },
@@ -75,7 +75,7 @@ pub(super) fn panel(view: ClusterSignal) -> AnyView {
         checks.retain(|check| check.verdict != Verdict::Pass);
         checks
     });
-    let line = |check: Check| view! { <li>{format!("{}.", check.answer)}</li> }.boxed();
+    let line = |check: Check| view! { <li>{format!("{}.", check.message)}</li> }.boxed();
     let panel = move || {
         let restrictions = restrictions.get();
         let mut remedies = String::new();

@@ -6,7 +6,7 @@ use crate::{
         button::Button,
         dialog::Dialog,
         field::{Field, Select, TextArea},
-        form::{form, yes_or_cancel},
+        form::{dialog_buttons, form},
         problem::ProblemBox,
         task::Task,
         toast::Toasts,
@@ -19,7 +19,7 @@ use crate::{
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     ClusterId,
-    cluster::{MemberView, Reach},
+    cluster::{ConnectionMode, MemberView},
     host::HostSummary,
 };
 
@@ -27,9 +27,9 @@ use quorate_domain::{
 pub(super) fn dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let capabilities = Capabilities::get();
     let content = move || {
-        let (id, reach, members) = view.with_untracked(|v| (v.id.clone(), v.reach, v.members.clone()));
+        let (id, connection_mode, members) = view.with_untracked(|v| (v.id.clone(), v.reach, v.members.clone()));
         let id = StoredValue::new(id);
-        view! { {member_hosts(id, members, capabilities)}{settings(id, reach, open)} }.boxed()
+        view! { {member_hosts(id, members, capabilities)}{settings(id, connection_mode, open)} }.boxed()
     };
     view! { <Dialog open=open title="Connection">{content()}</Dialog> }.boxed()
 }
@@ -60,15 +60,15 @@ fn member_host(
 ) -> AnyView {
     let (task, toasts, member_id) = (Task::new(), Toasts::get(), member.id);
     let value = RwSignal::new(member.host.as_ref().map(ToString::to_string).unwrap_or_default());
-    let offered = hosts.iter().filter(|host| host.cluster.is_none() || member.host.as_ref() == Some(&host.id));
+    let selectable = hosts.iter().filter(|host| host.cluster.is_none() || member.host.as_ref() == Some(&host.id));
     let mut options = vec![(String::new(), "None".to_owned())];
-    options.extend(offered.map(|host| (host.id.to_string(), host.name.clone())));
+    options.extend(selectable.map(|host| (host.id.to_string(), host.name.clone())));
     let save = Callback::new(move |()| {
         task.run(move || async move {
             let host = value.get_untracked().parse().ok();
             rpc::clusters::set_member_host(id.get_value(), member_id.to_string(), host).await?;
             capabilities.reload();
-            toasts.say("Host saved");
+            toasts.show("Host saved");
             Ok(())
         });
     });
@@ -76,17 +76,17 @@ fn member_host(
     let group = member.name.clone();
     view! {
         <div class="member-host" role="group" aria-label=group>
-            <Select label=label name=format!("host-{member_id}") value=value options=options error=task.field("host")/>
+            <Select label=label name=format!("host-{member_id}") value=value options=options error=task.field_error("host")/>
             <Button label="Set host" busy=task.busy on_press=save/>
-            <ProblemBox problem=task.general()/>
+            <ProblemBox problem=task.general_error()/>
         </div>
     }
     .boxed()
 }
 
-fn settings(id: StoredValue<ClusterId>, reach: Reach, open: RwSignal<bool>) -> AnyView {
+fn settings(id: StoredValue<ClusterId>, connection_mode: ConnectionMode, open: RwSignal<bool>) -> AnyView {
     let (task, toasts) = (Task::new(), Toasts::get());
-    let mode = RwSignal::new(if reach == Reach::Ssh { "ssh" } else { "direct" }.to_owned());
+    let mode = RwSignal::new(if connection_mode == ConnectionMode::Ssh { "ssh" } else { "direct" }.to_owned());
     let [ca, certificate, key, user, password] = [(); 5].map(|()| RwSignal::new(String::new()));
     let submit = Callback::new(move |()| {
         task.run(move || async move {
@@ -97,10 +97,11 @@ fn settings(id: StoredValue<ClusterId>, reach: Reach, open: RwSignal<bool>) -> A
                 user: user.get_untracked(),
                 password: SecretInput::new(password.get_untracked()),
             };
-            let reach = if mode.get_untracked() == "ssh" { Reach::Ssh } else { Reach::Direct };
-            rpc::clusters::set_connection(id.get_value(), reach, credentials).await?;
+            let connection_mode =
+                if mode.get_untracked() == "ssh" { ConnectionMode::Ssh } else { ConnectionMode::Direct };
+            rpc::clusters::set_connection(id.get_value(), connection_mode, credentials).await?;
             let _ = open.try_set(false);
-            toasts.say("Connection verified and saved");
+            toasts.show("Connection verified and saved");
             Ok(())
         });
     });
@@ -112,13 +113,13 @@ fn settings(id: StoredValue<ClusterId>, reach: Reach, open: RwSignal<bool>) -> A
             <summary>"Replace certificates or login"</summary>
             <div class="form">
                 <p class="muted">"Empty fields keep the stored values."</p>
-                <TextArea label="CA certificate" name="connection_ca" value=ca error=task.field("ca") rows=2/>
-                <TextArea label="Client certificate" name="connection_certificate" value=certificate error=task.field("certificate") rows=2/>
-                <TextArea label="Private key" name="connection_key" value=key error=task.field("key") rows=2/>
-                <Field label="etcd user" name="connection_user" value=user error=task.field("user")/>
-                <Field label="etcd password" name="connection_password" kind="password" autocomplete="off" value=password error=task.field("password")/>
+                <TextArea label="CA certificate" name="connection_ca" value=ca error=task.field_error("ca") rows=2/>
+                <TextArea label="Client certificate" name="connection_certificate" value=certificate error=task.field_error("certificate") rows=2/>
+                <TextArea label="Private key" name="connection_key" value=key error=task.field_error("key") rows=2/>
+                <Field label="etcd user" name="connection_user" value=user error=task.field_error("user")/>
+                <Field label="etcd password" name="connection_password" kind="password" autocomplete="off" value=password error=task.field_error("password")/>
             </div>
         </details>
     };
-    form(task, submit, fields.into_any(), yes_or_cancel("Verify and save", task, open))
+    form(task, submit, fields.into_any(), dialog_buttons("Verify and save", task, open))
 }

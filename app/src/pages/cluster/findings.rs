@@ -6,9 +6,9 @@ use super::capabilities::Capabilities;
 use crate::{
     components::{
         badge::{Tone, badge},
-        button::{Button, Look, link_button},
+        button::{Button, ButtonVariant, link_button},
         dialog::Dialog,
-        findings::{current, details, state, title},
+        findings::{details, reload_on_findings, status_label, title},
         keyed::keyed,
         problem::ProblemBox,
         task::Task,
@@ -33,9 +33,9 @@ pub(super) struct Findings(RwSignal<Vec<FindingStatus>>);
 
 impl Findings {
     /// Makes `first` available to the page, and keeps it current.
-    pub(super) fn provide(id: &ClusterId, first: Vec<FindingStatus>) {
+    pub(super) fn provide(id: &ClusterId, initial: Vec<FindingStatus>) {
         let id = id.clone();
-        provide_context(Self(current(first, move || rpc::findings::cluster_findings(id.clone()))));
+        provide_context(Self(reload_on_findings(initial, move || rpc::findings::cluster_findings(id.clone()))));
     }
 
     /// Those of the current page.
@@ -45,23 +45,23 @@ impl Findings {
 
     /// Whether there is a finding with this code.
     pub(super) fn has(self, code: FindingCode) -> bool {
-        self.0.with(|all| all.iter().any(|status| status.finding.code == code))
+        self.0.with(|findings| findings.iter().any(|status| status.finding.code == code))
     }
 }
 
 /// Changes with everything that is shown of a finding, so that only changed findings are rendered again.
 fn key(status: &FindingStatus) -> String {
-    format!("{}{}{}{:?}", status.finding.title(), status.finding.evidence, state(status).1, status.finding.fix)
+    format!("{}{}{}{:?}", status.finding.title(), status.finding.evidence, status_label(status).1, status.finding.fix)
 }
 
 /// Links to the findings that neither the header's health nor the page at `path` shows.
 pub(super) fn notices(id: &ClusterId, path: Memo<String>) -> AnyView {
     use FindingCode as C;
-    let (Findings(all), overview) = (Findings::get(), routes::cluster(id));
+    let (Findings(findings), overview) = (Findings::get(), routes::cluster(id));
     let target = move |status: &FindingStatus| details(status).map_or_else(|| overview.clone(), |(href, _)| href);
     let (overview, target_of) = (routes::cluster(id), target.clone());
     let shown = move || {
-        let (path, mut shown) = (path.get(), all.get());
+        let (path, mut shown) = (path.get(), findings.get());
         shown.retain(|status| {
             let code = status.finding.code;
             let in_header = matches!(code, C::NoQuorum | C::Unreachable | C::MemberDown | C::NoSpace | C::Corrupt);
@@ -71,7 +71,7 @@ pub(super) fn notices(id: &ClusterId, path: Memo<String>) -> AnyView {
         shown
     };
     let notice = move |status: &FindingStatus| {
-        let tone = state(status).0;
+        let tone = status_label(status).0;
         let class = match tone {
             Tone::Bad => "note tone-bad",
             Tone::Risk => "note tone-risk",
@@ -85,7 +85,7 @@ pub(super) fn notices(id: &ClusterId, path: Memo<String>) -> AnyView {
 
 /// What the buttons of a finding need.
 #[derive(Clone, Copy)]
-struct Actions {
+struct FindingActions {
     id: StoredValue<ClusterId>,
     view: StoredValue<ClusterSignal>,
     tasks: RwSignal<Vec<HostTask>>,
@@ -100,30 +100,32 @@ pub(super) fn panel(view: ClusterSignal, tasks: RwSignal<Vec<HostTask>>) -> AnyV
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
     let (findings, dismissal) = (Findings::get(), Task::new());
     let (capabilities, session) = (Capabilities::get(), Session::get());
-    let actions = Actions { id, view: StoredValue::new(view), tasks, capabilities, session, findings, dismissal };
+    let actions =
+        FindingActions { id, view: StoredValue::new(view), tasks, capabilities, session, findings, dismissal };
     let (editing, show_dismissed) = (RwSignal::new(false), RwSignal::new(false));
     let shown = move || {
-        let mut all = findings.0.get();
-        all.retain(|status| !status.dismissed || show_dismissed.get());
-        all
+        let mut statuses = findings.0.get();
+        statuses.retain(|status| !status.dismissed || show_dismissed.get());
+        statuses
     };
-    let dismissed = memo(move || findings.0.with(|all| all.iter().filter(|status| status.dismissed).count()));
-    let none = memo(move || findings.0.with(Vec::len) == dismissed.get());
+    let dismissed = memo(move || findings.0.with(|statuses| statuses.iter().filter(|status| status.dismissed).count()));
+    let no_active_findings = memo(move || findings.0.with(Vec::len) == dismissed.get());
     let toggle = move || {
         let label = Signal::derive(move || {
             format!("{} dismissed ({})", if show_dismissed.get() { "Hide" } else { "Show" }, dismissed.get())
         });
-        let press = Callback::new(move |()| show_dismissed.update(|shown| *shown = !*shown));
-        (dismissed.get() > 0).then(|| view! { <Button label=label look=Look::Bare on_press=press/> }.into_any())
+        let on_press = Callback::new(move |()| show_dismissed.update(|shown| *shown = !*shown));
+        (dismissed.get() > 0)
+            .then(|| view! { <Button label=label variant=ButtonVariant::Bare on_press=on_press/> }.into_any())
     };
-    let edit = actions.may(Action::TendClusters).then(|| {
-        view! { <Button label="Thresholds…" look=Look::Bare on_press=Callback::new(move |()| editing.set(true))/> }
+    let edit = actions.may(Action::ConfigureClusters).then(|| {
+        view! { <Button label="Thresholds…" variant=ButtonVariant::Bare on_press=Callback::new(move |()| editing.set(true))/> }
             .into_any()
     });
     view! {
         <section class="panel findings" aria-label="Findings">
             <div class="panel-head">
-                <h2>{move || if none.get() { "No findings" } else { "Findings" }}</h2>
+                <h2>{move || if no_active_findings.get() { "No findings" } else { "Findings" }}</h2>
                 <div class="page-actions">{move || toggle()}{edit}</div>
             </div>
             <ProblemBox problem=dismissal.problem/>
@@ -134,12 +136,13 @@ pub(super) fn panel(view: ClusterSignal, tasks: RwSignal<Vec<HostTask>>) -> AnyV
     .boxed()
 }
 
-fn row(status: &FindingStatus, actions: Actions) -> AnyView {
+fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
     let finding = status.finding.clone();
-    let (tone, state) = state(status);
+    let (tone, state) = status_label(status);
     let hint = hint(finding.code).map(|hint| view! { <p class="muted">{hint}</p> }.boxed());
     let visible = finding.code != FindingCode::Drift || actions.may(Action::CheckHosts);
-    let details = details(status).filter(|_| visible).map(|(href, label)| link_button(Look::Bare, href, label));
+    let details =
+        details(status).filter(|_| visible).map(|(href, label)| link_button(ButtonVariant::Bare, href, label));
     let dismiss = actions.dismiss_button(status);
     let (heading, evidence) = (title(&finding), finding.evidence.clone());
     view! {
@@ -175,16 +178,16 @@ fn hint(code: FindingCode) -> Option<&'static str> {
     })
 }
 
-impl Actions {
+impl FindingActions {
     fn may(self, action: Action) -> bool {
-        self.session.may_in(Some(&self.id.get_value()), action)
+        self.session.can_in(Some(&self.id.get_value()), action)
     }
 
     /// The link to the operation that fixes `finding`, or the reason why that operation cannot run.
     fn fix(self, finding: &Finding) -> Option<AnyView> {
         let kind = OperationKind::parse(finding.fix.as_deref()?).filter(|kind| self.may(kinds::permission(*kind)))?;
-        if let Some(why) = self.capabilities.refusal(kind) {
-            let text = format!("Not available: {}. {why}", kind.label());
+        if let Some(reason) = self.capabilities.refusal(kind) {
+            let text = format!("Not available: {}. {reason}", kind.label());
             return (finding.severity > Severity::Advice).then(|| view! { <p class="muted">{text}</p> }.boxed());
         }
         let href = if kind == OperationKind::FinishRemoval {
@@ -206,13 +209,13 @@ impl Actions {
             OperationKind::FinishRemoval => "Fence the host",
             kind => kind.label(),
         };
-        let look = if finding.code == FindingCode::NoQuorum { Look::Danger } else { Look::Plain };
+        let look = if finding.code == FindingCode::NoQuorum { ButtonVariant::Danger } else { ButtonVariant::Plain };
         Some(view! { <a class=look.class() href=href>{format!("{label}…")}</a> }.boxed())
     }
 
     fn dismiss_button(self, status: &FindingStatus) -> Option<AnyView> {
         let (code, dismiss) = (status.finding.code, !status.dismissed);
-        let press = Callback::new(move |()| {
+        let on_press = Callback::new(move |()| {
             self.dismissal.run(move || {
                 let id = self.id.get_value();
                 async move {
@@ -223,8 +226,8 @@ impl Actions {
             });
         });
         let label = if dismiss { "Dismiss" } else { "Show again" };
-        (code.dismissible() && self.may(Action::TendClusters)).then(|| {
-            view! { <Button label=label look=Look::Bare disabled=self.dismissal.busy on_press=press/> }.into_any()
+        (code.dismissible() && self.may(Action::ConfigureClusters)).then(|| {
+            view! { <Button label=label variant=ButtonVariant::Bare disabled=self.dismissal.busy on_press=on_press/> }.into_any()
         })
     }
 }

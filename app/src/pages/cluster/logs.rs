@@ -1,11 +1,11 @@
 //! What the members of a cluster log, as it is written. Invariant: lines come over the tab's one stream and are kept by their
 //! time, newest first; a line is text from a host, shown as text; nothing is read while the page is rendered.
 
-use super::below_head;
+use super::tab_page;
 use crate::{
     components::{
         badge::{Tone, badge},
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         field::{Field, Select},
         icon::Icon,
         keyed::keyed,
@@ -13,7 +13,7 @@ use crate::{
     },
     data::{Boxed, memo},
     format, kinds,
-    live::{ClusterSignal, Link, Live, Watched},
+    live::{ClusterSignal, Live, StreamState, Subscription},
     routes,
 };
 use leptos::prelude::*;
@@ -30,13 +30,13 @@ use std::{
 };
 
 /// Lines kept; older ones are in the file that can be downloaded.
-const KEPT: usize = 2000;
+const MAX_BUFFERED_LINES: usize = 2000;
 /// Lines on the screen at once.
-const SHOWN: usize = 300;
+const MAX_VISIBLE_LINES: usize = 300;
 
 /// A line with who wrote it.
 #[derive(Clone, Debug, PartialEq)]
-struct Written {
+struct LogEntry {
     member: Arc<str>,
     host: Option<HostId>,
     line: JournalLine,
@@ -46,65 +46,67 @@ struct Written {
 
 /// All that was heard.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Heard {
+struct LogBuffer {
     /// Newest first.
-    lines: Vec<Written>,
+    lines: Vec<LogEntry>,
     /// Members whose journal cannot be read, with the reason.
     problems: BTreeMap<String, String>,
     /// How many lines came since the page was opened.
     count: u64,
     /// The stream was opened anew, and these have not been heard since: lines may be missing.
-    reopened: BTreeSet<Arc<str>>,
+    reconnected: BTreeSet<Arc<str>>,
 }
 
-impl Heard {
+impl LogBuffer {
     /// Puts lines in their place; after a break some come again and are left out.
-    fn take(&mut self, journal: MemberJournal) {
+    fn merge(&mut self, journal: MemberJournal) {
         match journal.problem {
             Some(problem) => _ = self.problems.insert(journal.member.clone(), problem),
             None => _ = self.problems.remove(&journal.member),
         }
         let member: Arc<str> = journal.member.into();
-        if !journal.lines.is_empty() && self.reopened.remove(&member) {
-            let known = |w: &Written| w.member == member && journal.lines.contains(&w.line);
+        if !journal.lines.is_empty() && self.reconnected.remove(&member) {
+            let overlaps = |entry: &LogEntry| entry.member == member && journal.lines.contains(&entry.line);
             // What came since does not reach back to what is known: a hole that nobody would see is worse than less.
-            if !self.lines.iter().any(known) {
-                self.lines.retain(|w| w.member != member);
+            if !self.lines.iter().any(overlaps) {
+                self.lines.retain(|entry| entry.member != member);
             }
         }
         for line in journal.lines {
-            let at = self.lines.partition_point(|known| known.line.at > line.at);
-            let same_moment = self.lines[at..].iter().take_while(|known| known.line.at == line.at);
-            if same_moment.into_iter().any(|known| known.member == member && known.line == line) {
+            let index = self.lines.partition_point(|existing| existing.line.at > line.at);
+            let same_time = self.lines[index..].iter().take_while(|existing| existing.line.at == line.at);
+            if same_time.into_iter().any(|existing| existing.member == member && existing.line == line) {
                 continue;
             }
             self.count += 1;
-            self.lines
-                .insert(at, Written { member: member.clone(), host: journal.host.clone(), line, number: self.count });
+            self.lines.insert(
+                index,
+                LogEntry { member: member.clone(), host: journal.host.clone(), line, number: self.count },
+            );
         }
-        self.lines.truncate(KEPT);
+        self.lines.truncate(MAX_BUFFERED_LINES);
     }
 
     /// The stream was opened anew.
-    fn reopen(&mut self) {
-        self.reopened = self.lines.iter().map(|w| w.member.clone()).collect();
+    fn mark_reconnected(&mut self) {
+        self.reconnected = self.lines.iter().map(|w| w.member.clone()).collect();
     }
 }
 
 /// What is to be seen.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Wanted {
+struct LogFilter {
     member: String,
-    least: Option<LineLevel>,
+    min_level: Option<LineLevel>,
     text: String,
 }
 
-impl Wanted {
-    fn lets_through(&self, written: &Written) -> bool {
-        let Written { member, line, .. } = written;
+impl LogFilter {
+    fn matches(&self, entry: &LogEntry) -> bool {
+        let LogEntry { member, line, .. } = entry;
         let text = self.text.trim().to_lowercase();
         (self.member.is_empty() || self.member == **member)
-            && self.least.is_none_or(|least| line.level >= least)
+            && self.min_level.is_none_or(|min_level| line.level >= min_level)
             && (text.is_empty() || [&line.text, &line.fields].iter().any(|t| t.to_lowercase().contains(&text)))
     }
 }
@@ -112,60 +114,69 @@ impl Wanted {
 /// The page.
 #[component]
 pub(crate) fn Logs() -> AnyView {
-    below_head(logs)
+    tab_page(logs)
 }
 
 fn logs(view: ClusterSignal) -> AnyView {
     let (id, members) = view.with_untracked(|v| (v.id.clone(), v.members.iter().map(|m| m.name.clone()).collect()));
     let live = Live::get();
-    let heard = RwSignal::new(Heard::default());
-    let frozen = RwSignal::new(None::<Heard>);
+    let buffer = RwSignal::new(LogBuffer::default());
+    let paused_buffer = RwSignal::new(None::<LogBuffer>);
     let cluster = id.clone();
-    let reconnected = move || heard.update(Heard::reopen);
+    let reconnected = move || buffer.update(LogBuffer::mark_reconnected);
     live.subscribe(reconnected, move |message| match message {
-        LiveMessage::Journal { cluster: of, journal } if of == cluster => heard.update(|heard| heard.take(journal)),
+        LiveMessage::Journal { cluster: source_cluster, journal } if source_cluster == cluster => {
+            buffer.update(|buffer| buffer.merge(journal))
+        }
         _ => {}
     });
-    live.watch(Watched::Journals(id.clone()));
-    let (member, least, text) =
+    live.watch(Subscription::Journals(id.clone()));
+    let (member, min_level, text) =
         (RwSignal::new(String::new()), RwSignal::new(String::new()), RwSignal::new(String::new()));
-    let wanted = memo(move || Wanted {
+    let filter = memo(move || LogFilter {
         member: member.get(),
-        least: LineLevel::ALL.into_iter().find(|level| level.as_str() == least.get()),
+        min_level: LineLevel::ALL.into_iter().find(|level| level.as_str() == min_level.get()),
         text: text.get(),
     });
     let matching = memo(move || {
-        let through = |heard: &Heard| -> Vec<Written> {
-            wanted.with(|wanted| heard.lines.iter().filter(|line| wanted.lets_through(line)).cloned().collect())
+        let apply_filter = |buffer: &LogBuffer| -> Vec<LogEntry> {
+            filter.with(|filter| buffer.lines.iter().filter(|line| filter.matches(line)).cloned().collect())
         };
-        frozen.with(|frozen| frozen.as_ref().map(through)).unwrap_or_else(|| heard.with(through))
+        paused_buffer
+            .with(|paused_buffer| paused_buffer.as_ref().map(apply_filter))
+            .unwrap_or_else(|| buffer.with(apply_filter))
     });
     let status = memo(move || {
-        let waiting = frozen.with(|f| f.as_ref().map(|f| heard.with(|h| h.count) - f.count));
-        status_words(live.link(), heard.with(|h| h.lines.len()), matching.with(Vec::len), waiting)
+        let received_while_paused = paused_buffer.with(|f| f.as_ref().map(|f| buffer.with(|h| h.count) - f.count));
+        status_text(live.state(), buffer.with(|h| h.lines.len()), matching.with(Vec::len), received_while_paused)
     });
-    let paused = Signal::derive(move || frozen.with(Option::is_some));
+    let paused = Signal::derive(move || paused_buffer.with(Option::is_some));
     let pause = Callback::new(move |()| {
-        frozen.set(if frozen.with_untracked(Option::is_some) { None } else { Some(heard.get_untracked()) });
+        paused_buffer.set(if paused_buffer.with_untracked(Option::is_some) {
+            None
+        } else {
+            Some(buffer.get_untracked())
+        });
     });
-    let file = routes::cluster_logs_file(&id);
-    let problems = move || heard.with(|h| h.problems.iter().map(|(member, why)| problem(member, why)).collect_view());
+    let download_url = routes::cluster_logs_file(&id);
+    let problems =
+        move || buffer.with(|h| h.problems.iter().map(|(member, reason)| problem_note(member, reason)).collect_view());
     view! {
         <section class="panel" aria-label="Logs">
             <div class="log-tools">
-                {filters(members, member, least, text)}
+                {filters(members, member, min_level, text)}
                 <div class="form-actions">
                     <Button label=Signal::derive(move || if paused.get() { "Resume" } else { "Pause" }.to_owned()) on_press=pause/>
-                    <a class=Look::Plain.class() href=file download="">"Download"</a>
+                    <a class=ButtonVariant::Plain.class() href=download_url download="">"Download"</a>
                 </div>
             </div>
             <p class="muted" role="status">{move || status.get()}</p>
             {problems}
             <ol class="log" tabindex="0" aria-label="Log lines, newest first">
                 {keyed(
-                    move || matching.with(|all| all.iter().take(SHOWN).cloned().collect()),
-                    |written: &Written| written.number.to_string(),
-                    move |written| line_view(written, &view),
+                    move || matching.with(|entries| entries.iter().take(MAX_VISIBLE_LINES).cloned().collect()),
+                    |entry: &LogEntry| entry.number.to_string(),
+                    move |entry| line_view(entry, &view),
                 )}
             </ol>
         </section>
@@ -173,92 +184,98 @@ fn logs(view: ClusterSignal) -> AnyView {
     .boxed()
 }
 
-fn filters(names: Vec<String>, member: RwSignal<String>, least: RwSignal<String>, text: RwSignal<String>) -> AnyView {
-    let all = std::iter::once((String::new(), "All members".to_owned()));
-    let names = all.chain(names.into_iter().filter(|n| !n.is_empty()).map(|n| (n.clone(), n))).collect();
+fn filters(
+    names: Vec<String>,
+    member: RwSignal<String>,
+    min_level: RwSignal<String>,
+    text: RwSignal<String>,
+) -> AnyView {
+    let all_members = std::iter::once((String::new(), "All members".to_owned()));
+    let names = all_members.chain(names.into_iter().filter(|n| !n.is_empty()).map(|n| (n.clone(), n))).collect();
     let levels = [("", "All levels"), ("info", "Info and above"), ("warn", "Warnings and errors"), ("error", "Errors")];
-    let levels = levels.map(|(value, words)| (value.to_owned(), words.to_owned())).to_vec();
+    let levels = levels.map(|(value, label)| (value.to_owned(), label.to_owned())).to_vec();
     view! {
         <Select label="Member" name="log_member" value=member options=names/>
-        <Select label="Level" name="log_level" value=least options=levels/>
+        <Select label="Level" name="log_level" value=min_level options=levels/>
         <Field label="Search" name="log_text" value=text/>
     }
     .boxed()
 }
 
 /// How many lines there are, how many are seen, and whether they come by themselves.
-fn status_words(link: Link, all: usize, matching: usize, waiting: Option<u64>) -> String {
-    let lines = format::plural(all, "line");
+fn status_text(link: StreamState, total: usize, matching: usize, received_while_paused: Option<u64>) -> String {
+    let lines = format::plural(total, "line");
     let lines = match matching {
-        n if n == all => lines,
+        n if n == total => lines,
         n => format!("{n} of {lines}"),
     };
-    let cut = if matching > SHOWN { format!(", showing the newest {SHOWN}") } else { String::new() };
-    let follows = match (waiting, link) {
+    let truncation =
+        if matching > MAX_VISIBLE_LINES { format!(", showing the newest {MAX_VISIBLE_LINES}") } else { String::new() };
+    let stream_state = match (received_while_paused, link) {
         (Some(0), _) => "paused".to_owned(),
         (Some(n), _) => {
             format!("paused, {} received since", format::plural(usize::try_from(n).unwrap_or(usize::MAX), "line"))
         }
-        (None, Link::Live | Link::Outdated) if all == 0 => "loading logs…".to_owned(),
-        (None, Link::Live | Link::Outdated) => "following".to_owned(),
-        (None, Link::Off) => "live updates are off; “Download” still works".to_owned(),
+        (None, StreamState::Live | StreamState::Outdated) if total == 0 => "loading logs…".to_owned(),
+        (None, StreamState::Live | StreamState::Outdated) => "following".to_owned(),
+        (None, StreamState::Off) => "live updates are off; “Download” still works".to_owned(),
         (None, _) => "disconnected from the console".to_owned(),
     };
-    format!("{lines}{cut}: {follows}")
+    format!("{lines}{truncation}: {stream_state}")
 }
 
-fn problem(member: &str, why: &str) -> AnyView {
+fn problem_note(member: &str, reason: &str) -> AnyView {
     view! {
         <div class="note tone-risk">
             {Icon::Risk.view()}
-            <p>{format!("{member}: {why}")}</p>
+            <p>{format!("{member}: {reason}")}</p>
         </div>
     }
     .boxed()
 }
 
-fn line_view(written: &Written, view: &ClusterSignal) -> AnyView {
-    let Written { member, line, .. } = written;
+fn line_view(entry: &LogEntry, view: &ClusterSignal) -> AnyView {
+    let LogEntry { member, line, .. } = entry;
     let level = match line.level {
         LineLevel::Error => badge(Tone::Bad, "error".into()),
         LineLevel::Warn => badge(Tone::Risk, "warn".into()),
-        quiet => view! { <span class="muted">{quiet.as_str()}</span> }.boxed(),
+        low_level => view! { <span class="muted">{low_level.as_str()}</span> }.boxed(),
     };
     let fields = (!line.fields.is_empty()).then(|| view! { " "<code>{line.fields.clone()}</code> }.boxed());
-    let why = line.explanation.as_ref().map(|explanation| meaning(explanation, written, view));
+    let explanation_details = line.explanation.as_ref().map(|explanation| explanation_view(explanation, entry, view));
     view! {
         <li class="log-line">
             {time::clock_time(line.at)}
             <span class="log-member">{member.to_string()}</span>
             <span>{level}</span>
-            <div class="log-text"><span>{line.text.clone()}</span>{fields}{why}</div>
+            <div class="log-text"><span>{line.text.clone()}</span>{fields}{explanation_details}</div>
         </li>
     }
     .boxed()
 }
 
 /// What a known line means, and the way to the button that helps.
-fn meaning(explanation: &Explanation, written: &Written, view: &ClusterSignal) -> AnyView {
-    let (href, words) = view.with_untracked(|v| way(explanation.remedy, written, v));
+fn explanation_view(explanation: &Explanation, entry: &LogEntry, view: &ClusterSignal) -> AnyView {
+    let (href, label) = view.with_untracked(|v| remedy_link(explanation.remedy, entry, v));
     view! {
         <details>
             <summary>"Explanation"</summary>
             <p>{explanation.cause.clone()}</p>
-            <p>{explanation.advice.clone()}" "<a href=href>{words}</a></p>
+            <p>{explanation.advice.clone()}" "<a href=href>{label}</a></p>
         </details>
     }
     .boxed()
 }
 
-fn way(remedy: Option<Remedy>, written: &Written, view: &ClusterView) -> (String, &'static str) {
-    let own = view.members.iter().find(|m| m.name == *written.member);
-    match (remedy, own) {
-        (Some(Remedy::ReplaceMember), Some(own)) => {
-            (kinds::path(&view.id, OperationKind::ReplaceMember, Some(own.id)), "Replace this member")
+fn remedy_link(remedy: Option<Remedy>, entry: &LogEntry, view: &ClusterView) -> (String, &'static str) {
+    let member = view.members.iter().find(|m| m.name == *entry.member);
+    match (remedy, member) {
+        (Some(Remedy::ReplaceMember), Some(member)) => {
+            (kinds::path(&view.id, OperationKind::ReplaceMember, Some(member.id)), "Replace this member")
         }
         (Some(Remedy::Configuration), _) => (routes::cluster_config(&view.id), "View configuration"),
-        (Some(Remedy::Host), _) if written.host.is_some() => {
-            (written.host.as_ref().map_or_else(String::new, routes::host), "View host")
+        (Some(Remedy::Host), _) if entry.host.is_some() => {
+            (entry.host.as_ref().map_or_else(String::new, routes::host), "View host")
         }
         _ => (routes::cluster(&view.id), "View members"),
     }
@@ -269,76 +286,81 @@ mod tests {
     use super::*;
     use crate::sample;
 
-    fn shown(heard: &Heard) -> Vec<i64> {
-        heard.lines.iter().map(|w| w.line.at.0).collect()
+    fn timestamps(buffer: &LogBuffer) -> Vec<i64> {
+        buffer.lines.iter().map(|w| w.line.at.0).collect()
     }
 
     #[test]
-    fn lines_are_merged_by_time_and_those_that_come_again_are_left_out() {
-        let mut heard = Heard::default();
-        heard.take(sample::journal("lab1", &[10, 30]));
-        heard.take(sample::journal("lab2", &[20, 30]));
-        heard.take(sample::journal("lab1", &[10, 30, 40]));
-        assert_eq!(shown(&heard), [40, 30, 30, 20, 10]);
-        assert_eq!(heard.count, 5);
-        heard.take(sample::journal("lab3", &(1000..4000).collect::<Vec<_>>()));
-        assert_eq!((heard.lines.len(), shown(&heard)[0]), (KEPT, 3999), "the oldest go");
+    fn merges_lines_by_time_and_skips_duplicates() {
+        let mut buffer = LogBuffer::default();
+        buffer.merge(sample::journal("lab1", &[10, 30]));
+        buffer.merge(sample::journal("lab2", &[20, 30]));
+        buffer.merge(sample::journal("lab1", &[10, 30, 40]));
+        assert_eq!(timestamps(&buffer), [40, 30, 30, 20, 10]);
+        assert_eq!(buffer.count, 5);
+        buffer.merge(sample::journal("lab3", &(1000..4000).collect::<Vec<_>>()));
+        assert_eq!((buffer.lines.len(), timestamps(&buffer)[0]), (MAX_BUFFERED_LINES, 3999), "the oldest go");
     }
 
     #[test]
-    fn a_member_that_cannot_be_read_is_named_until_it_can() {
-        let mut heard = Heard::default();
-        heard.take(MemberJournal { problem: Some("no route".into()), ..sample::journal("lab1", &[]) });
-        assert_eq!(heard.problems.get("lab1").map(String::as_str), Some("no route"));
-        heard.take(sample::journal("lab1", &[1]));
-        assert!(heard.problems.is_empty());
+    fn member_error_clears_when_its_journal_is_readable_again() {
+        let mut buffer = LogBuffer::default();
+        buffer.merge(MemberJournal { problem: Some("no route".into()), ..sample::journal("lab1", &[]) });
+        assert_eq!(buffer.problems.get("lab1").map(String::as_str), Some("no route"));
+        buffer.merge(sample::journal("lab1", &[1]));
+        assert!(buffer.problems.is_empty());
     }
 
     #[test]
-    fn lines_are_filtered_by_member_level_and_words() {
-        let mut heard = Heard::default();
-        heard.take(sample::journal("lab1", &[1]));
-        let line = &heard.lines[0];
-        let all = Wanted::default();
-        assert!(all.lets_through(line));
-        assert!(!Wanted { member: "lab2".into(), ..all.clone() }.lets_through(line));
-        assert!(!Wanted { least: Some(LineLevel::Error), ..all.clone() }.lets_through(line));
-        assert!(Wanted { text: "TOOK=".into(), least: Some(LineLevel::Warn), ..all.clone() }.lets_through(line));
-        assert!(!Wanted { text: "fsync".into(), ..all }.lets_through(line));
+    fn filters_lines_by_member_level_and_text() {
+        let mut buffer = LogBuffer::default();
+        buffer.merge(sample::journal("lab1", &[1]));
+        let line = &buffer.lines[0];
+        let no_filter = LogFilter::default();
+        assert!(no_filter.matches(line));
+        assert!(!LogFilter { member: "lab2".into(), ..no_filter.clone() }.matches(line));
+        assert!(!LogFilter { min_level: Some(LineLevel::Error), ..no_filter.clone() }.matches(line));
+        assert!(
+            LogFilter { text: "TOOK=".into(), min_level: Some(LineLevel::Warn), ..no_filter.clone() }.matches(line)
+        );
+        assert!(!LogFilter { text: "fsync".into(), ..no_filter }.matches(line));
     }
 
     #[test]
-    fn a_hole_after_a_break_is_not_hidden() {
-        let mut heard = Heard::default();
-        heard.take(sample::journal("lab1", &[10, 20]));
-        heard.take(sample::journal("lab2", &[15]));
-        heard.reopen();
-        heard.take(sample::journal("lab1", &[20, 30]));
-        assert_eq!(shown(&heard), [30, 20, 15, 10], "both ends meet");
-        heard.reopen();
-        heard.take(sample::journal("lab1", &[80, 90]));
-        assert_eq!(shown(&heard), [90, 80, 15], "what came between is not known");
-        heard.take(sample::journal("lab1", &[95]));
-        assert_eq!(shown(&heard), [95, 90, 80, 15]);
+    fn drops_buffered_lines_when_a_reconnect_leaves_a_gap() {
+        let mut buffer = LogBuffer::default();
+        buffer.merge(sample::journal("lab1", &[10, 20]));
+        buffer.merge(sample::journal("lab2", &[15]));
+        buffer.mark_reconnected();
+        buffer.merge(sample::journal("lab1", &[20, 30]));
+        assert_eq!(timestamps(&buffer), [30, 20, 15, 10], "both ends meet");
+        buffer.mark_reconnected();
+        buffer.merge(sample::journal("lab1", &[80, 90]));
+        assert_eq!(timestamps(&buffer), [90, 80, 15], "what came between is not known");
+        buffer.merge(sample::journal("lab1", &[95]));
+        assert_eq!(timestamps(&buffer), [95, 90, 80, 15]);
     }
 
     #[test]
-    fn a_known_line_leads_to_the_button_that_helps() {
-        let mut heard = Heard::default();
-        heard.take(sample::journal("lab2", &[1]));
+    fn recognized_line_links_to_its_remedy() {
+        let mut buffer = LogBuffer::default();
+        buffer.merge(sample::journal("lab2", &[1]));
         let view = sample::view("demo", 3, 3);
-        let to = |remedy| way(remedy, &heard.lines[0], &view).0;
-        assert!(to(Some(Remedy::ReplaceMember)).contains("/replace/"));
-        assert!(to(Some(Remedy::Configuration)).ends_with("/config"));
-        assert!(to(Some(Remedy::Host)).starts_with("/hosts/"));
-        assert_eq!(to(None), routes::cluster(&view.id));
+        let link_for = |remedy| remedy_link(remedy, &buffer.lines[0], &view).0;
+        assert!(link_for(Some(Remedy::ReplaceMember)).contains("/replace/"));
+        assert!(link_for(Some(Remedy::Configuration)).ends_with("/config"));
+        assert!(link_for(Some(Remedy::Host)).starts_with("/hosts/"));
+        assert_eq!(link_for(None), routes::cluster(&view.id));
     }
 
     #[test]
-    fn the_status_tells_what_is_hidden_and_what_waits() {
-        assert_eq!(status_words(Link::Live, 0, 0, None), "0 lines: loading logs…");
-        assert_eq!(status_words(Link::Live, 500, 400, None), "400 of 500 lines, showing the newest 300: following");
-        assert_eq!(status_words(Link::Live, 5, 5, Some(1)), "5 lines: paused, 1 line received since");
-        assert!(status_words(Link::Lost, 5, 5, None).contains("disconnected"));
+    fn status_shows_hidden_and_pending_lines() {
+        assert_eq!(status_text(StreamState::Live, 0, 0, None), "0 lines: loading logs…");
+        assert_eq!(
+            status_text(StreamState::Live, 500, 400, None),
+            "400 of 500 lines, showing the newest 300: following"
+        );
+        assert_eq!(status_text(StreamState::Live, 5, 5, Some(1)), "5 lines: paused, 1 line received since");
+        assert!(status_text(StreamState::Lost, 5, 5, None).contains("disconnected"));
     }
 }

@@ -5,9 +5,9 @@ mod prefixes;
 mod schedule;
 mod sizes;
 
-use super::{below_head, capabilities::Capabilities};
+use super::{capabilities::Capabilities, tab_page};
 use crate::{
-    components::button::{Button, Look, link_button},
+    components::button::{Button, ButtonVariant, link_button},
     data::Boxed,
     error::AppError,
     kinds,
@@ -20,32 +20,32 @@ use quorate_domain::{Action, ClusterId, Problem, cluster::ClusterView, operation
 /// The page.
 #[component]
 pub(crate) fn Maintenance() -> AnyView {
-    below_head(panels)
+    tab_page(panels)
 }
 
 fn panels(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
-    let may = |action| Session::get().may_in(Some(&id), action);
-    let operator = may(Action::RunGuarded);
+    let may = |action| Session::get().can_in(Some(&id), action);
+    let is_operator = may(Action::RunGuarded);
     view! {
-        {sizes::panel(view.clone(), operator)}
+        {sizes::panel(view.clone(), is_operator)}
         {may(Action::ViewKeys).then(|| prefixes::panel(&view))}
         <div class="columns">
-            {schedule::panel(&view, operator)}
-            {operator.then(|| consistency::panel(view.clone()))}
+            {schedule::panel(&view, is_operator)}
+            {is_operator.then(|| consistency::panel(view.clone()))}
         </div>
     }
     .boxed()
 }
 
 /// A link to the plan of `kind`, or a disabled button with the reason. Empty for a user who may not start it.
-fn start_button(id: &ClusterId, kind: OperationKind, look: Look, label: &'static str) -> AnyView {
-    if !Session::get().may_in(Some(id), kinds::permission(kind)) {
+fn start_button(id: &ClusterId, kind: OperationKind, look: ButtonVariant, label: &'static str) -> AnyView {
+    if !Session::get().can_in(Some(id), kinds::permission(kind)) {
         return ().into_any();
     }
     let (capabilities, path) = (Capabilities::get(), kinds::path(id, kind, None));
     let button = move || match capabilities.refusal(kind) {
-        Some(why) => view! { <Button label=label disabled=true/><p class="muted">{why}</p> }.boxed(),
+        Some(reason) => view! { <Button label=label disabled=true/><p class="muted">{reason}</p> }.boxed(),
         None => link_button(look, path.clone(), label),
     };
     view! { {move || button()} }.into_any()
@@ -57,7 +57,7 @@ fn has_alarm(view: &ClusterView, name: &str) -> bool {
 }
 
 /// The whole number in a form field, or an error at `field`.
-fn number(value: RwSignal<String>, field: &'static str) -> Result<u32, AppError> {
+fn parse_number(value: RwSignal<String>, field: &'static str) -> Result<u32, AppError> {
     let parsed = value.with_untracked(|text| text.trim().parse());
     parsed.map_err(|_| AppError(Problem::field(field, "Enter a whole number")))
 }

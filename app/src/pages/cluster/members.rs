@@ -1,6 +1,6 @@
 //! The members table: every column of `etcdctl member list` and `endpoint status`, and what the console adds.
 
-use super::actions::blocked;
+use super::actions::blocked_reason;
 use crate::{
     components::{
         badge::Tone,
@@ -27,14 +27,14 @@ pub(super) const COLUMNS: [Column; 13] = [
 ];
 
 /// The same with a button for what can be done with a member.
-pub(super) const WITH_CHANGE: [Column; 14] = {
-    let mut all = [Column::actions(); 14];
+pub(super) const COLUMNS_WITH_ACTIONS: [Column; 14] = {
+    let mut columns = [Column::actions(); 14];
     let mut i = 0;
     while i < COLUMNS.len() {
-        all[i] = COLUMNS[i];
+        columns[i] = COLUMNS[i];
         i += 1;
     }
-    all
+    columns
 };
 
 /// The ID of the Remove button in a row.
@@ -43,7 +43,7 @@ pub(super) const REMOVE: &str = "remove";
 /// One row per member, in the view's order, with the buttons that the user may use. Remove needs quorum.
 pub(super) fn rows(view: &ClusterView, may_change: bool, may_remove: bool) -> Vec<Row> {
     let mut buttons = vec![RowAction { id: "change", label: "Actions…" }];
-    if may_remove && blocked(view).is_none() {
+    if may_remove && blocked_reason(view).is_none() {
         buttons.push(RowAction { id: REMOVE, label: "Remove" });
     }
     let with_buttons = |member| {
@@ -67,8 +67,8 @@ fn row(view: &ClusterView, member: &MemberView) -> Row {
     Row {
         key: member.id.to_string(),
         cells: vec![
-            name(view, member),
-            state(view, member),
+            name_cell(view, member),
+            state_cell(view, member),
             Cell::Text(match member.role {
                 MemberRole::Voter => "voter".into(),
                 MemberRole::Learner => "learner".into(),
@@ -82,14 +82,14 @@ fn row(view: &ClusterView, member: &MemberView) -> Row {
             number(status.map(|s| s.raft_term.0)),
             status.map_or(Cell::Empty, |s| pair(s.raft_index.0, format!("{}\u{a0}/ {}", s.raft_index, s.raft_applied))),
             number(view.lag(member)),
-            answer(member),
-            unit(member),
+            latency_cell(member),
+            unit_cell(member),
             member.last_seen.map_or(Cell::Empty, Cell::Age),
         ],
     }
 }
 
-fn name(view: &ClusterView, member: &MemberView) -> Cell {
+fn name_cell(view: &ClusterView, member: &MemberView) -> Cell {
     let name = if member.name.is_empty() { "(not started)".to_owned() } else { member.name.clone() };
     if view.leader == Some(member.id) {
         return Cell::Leader(name);
@@ -101,7 +101,7 @@ fn name(view: &ClusterView, member: &MemberView) -> Cell {
 }
 
 /// The latency of the last response. An unreachable member has none.
-fn answer(member: &MemberView) -> Cell {
+fn latency_cell(member: &MemberView) -> Cell {
     match (&member.reachability, &member.status) {
         (Reachability::Answering, Some(s)) => {
             Cell::Number { value: s.answer_micros.into(), text: format::millis(s.answer_micros) }
@@ -110,7 +110,7 @@ fn answer(member: &MemberView) -> Cell {
     }
 }
 
-fn state(view: &ClusterView, member: &MemberView) -> Cell {
+fn state_cell(view: &ClusterView, member: &MemberView) -> Cell {
     let badge = |tone, text: String| Cell::Badge { tone, text };
     let status = member.status.as_ref();
     match &member.reachability {
@@ -128,7 +128,7 @@ fn state(view: &ClusterView, member: &MemberView) -> Cell {
     }
 }
 
-fn unit(member: &MemberView) -> Cell {
+fn unit_cell(member: &MemberView) -> Cell {
     let Some(unit) = &member.unit else { return Cell::Empty };
     // What systemd said before the member went silent is no news of it: never green.
     if matches!(&member.reachability, Reachability::Unreachable { since, .. } if unit.taken_at <= *since) {
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn every_row_has_every_column() {
-        for (may_change, columns) in [(false, COLUMNS.len()), (true, WITH_CHANGE.len())] {
+        for (may_change, columns) in [(false, COLUMNS.len()), (true, COLUMNS_WITH_ACTIONS.len())] {
             for row in rows(&sample::view("demo", 3, 2), may_change, may_change) {
                 assert_eq!(row.cells.len(), columns);
             }
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_member_keeps_its_last_numbers_and_says_since_when() {
+    fn unreachable_member_shows_its_last_status_and_failure_time() {
         let rows = rows(&sample::view("demo", 3, 2), false, false);
         let Cell::Badge { tone, text } = &rows[2].cells[1] else { panic!("a badge") };
         assert_eq!(*tone, Tone::Bad);
@@ -182,20 +182,24 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_that_was_seen_before_the_member_went_silent_is_not_green() {
+    fn stale_unit_state_of_an_unreachable_member_is_not_green() {
         let mut member = sample::view("demo", 3, 2).members.remove(2);
         let Reachability::Unreachable { since, .. } = member.reachability.clone() else { panic!("a silent member") };
         let active = |taken_at| Some(UnitState { active: "active".into(), enabled: true, taken_at });
         member.unit = active(since);
-        assert_eq!(unit(&member), Cell::Muted("was active".into()));
+        assert_eq!(unit_cell(&member), Cell::Muted("was active".into()));
         member.unit = active(since.plus_millis(1));
-        assert_eq!(unit(&member), Cell::Badge { tone: Tone::Ok, text: "active".into() }, "asked since: etcd hangs");
+        assert_eq!(
+            unit_cell(&member),
+            Cell::Badge { tone: Tone::Ok, text: "active".into() },
+            "asked since: etcd hangs"
+        );
     }
 
     #[test]
-    fn a_unit_that_will_not_start_at_boot_is_a_risk() {
+    fn unit_that_is_not_enabled_at_boot_is_a_risk() {
         let mut member = sample::view("demo", 3, 3).members.remove(0);
         member.unit = Some(UnitState { active: "active".into(), enabled: false, taken_at: Timestamp(0) });
-        assert_eq!(unit(&member), Cell::Badge { tone: Tone::Risk, text: "active, not enabled".into() });
+        assert_eq!(unit_cell(&member), Cell::Badge { tone: Tone::Risk, text: "active, not enabled".into() });
     }
 }

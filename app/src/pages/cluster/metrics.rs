@@ -1,12 +1,12 @@
 //! The Metrics tab. `public/charts.js` draws the charts from the JSON in the `<metric-charts>` element.
 
-use super::{gone, head, seeded};
+use super::{cluster_header, cluster_not_found, seed_cluster};
 use crate::{
-    clock::pause,
-    components::{badge::Tone, keyed::keyed, load::load, timeline::line},
-    data::{Boxed, Data, memo},
+    clock::sleep,
+    components::{badge::Tone, keyed::keyed, load::load, timeline::timeline_item},
+    data::{Boxed, PageData, memo},
     live::Live,
-    pages::{no_such, path_id},
+    pages::{not_found_error, path_id},
     routes,
     rpc::{self, fleet::Charts},
 };
@@ -27,24 +27,24 @@ const RANGES: [(MetricRange, &str, &str); 5] = [
     (MetricRange::Month, "30d", "30 days"),
 ];
 
-const REFRESH: Duration = Duration::from_secs(30);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The page.
 #[component]
 pub(crate) fn Metrics() -> AnyView {
     let (id, query) = (path_id(), use_query_map());
     let key = memo(move || format!("{} {}", id.get(), query.with(|query| query.get("range")).unwrap_or_default()));
-    let data = Data::keyed(key, |key| async move {
+    let data = PageData::keyed(key, |key| async move {
         let (id, range) = key.split_once(' ').unwrap_or_default();
-        let id: ClusterId = id.parse().map_err(|_| no_such("cluster"))?;
-        let range = RANGES.iter().find(|(_, name, _)| *name == range).map_or(MetricRange::Hour, |known| known.0);
+        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
+        let range = RANGES.iter().find(|(_, name, _)| *name == range).map_or(MetricRange::Hour, |entry| entry.0);
         Ok((rpc::clusters::cluster(id.clone()).await?, range, rpc::fleet::cluster_charts(id, range).await?))
     });
     load(data, |(page, range, charts)| {
         let id = page.view.id.clone();
-        let Some(view) = seeded(page) else { return gone() };
+        let Some(view) = seed_cluster(page) else { return cluster_not_found() };
         view! {
-            {head(view)}
+            {cluster_header(view)}
             {content(id, range, charts)}
         }
         .boxed()
@@ -58,7 +58,7 @@ fn content(id: ClusterId, range: MetricRange, charts: Charts) -> AnyView {
             .boxed()
     };
     let links = RANGES.into_iter().map(link).collect_view();
-    let shown = format!("{id} {}", range.resolution().1);
+    let view_key = format!("{id} {}", range.resolution().1);
     let (charts, live) = (RwSignal::new(charts), Live::get());
     Effect::new(move |_| {
         load_script();
@@ -66,20 +66,20 @@ fn content(id: ClusterId, range: MetricRange, charts: Charts) -> AnyView {
     });
     let json = move || charts.with(|charts| charts.json.clone());
     let marks = move || charts.with(|charts| charts.marks.clone());
-    let none =
+    let empty_message =
         move || charts.with(|charts| charts.marks.is_empty()).then_some("No elections or operations in this range.");
     view! {
         <div class="chart-bar">
             <ul class="labels" aria-label="Time range">{links}</ul>
             <p class="muted">"Times are in UTC. Dashed vertical lines mark elections; solid ones mark operations."</p>
         </div>
-        <metric-charts data-history={move || json()} data-view=shown></metric-charts>
+        <metric-charts data-history={move || json()} data-view=view_key></metric-charts>
         <section class="panel" aria-label="Elections and operations">
             <h2>"Elections and operations"</h2>
             <ol class="timeline" tabindex="0" aria-label="Events, newest first">
                 {keyed(marks, |mark| format!("{} {}", mark.at.0, mark.text), mark)}
             </ol>
-            <p class="muted">{move || none()}</p>
+            <p class="muted">{move || empty_message()}</p>
         </section>
     }
     .boxed()
@@ -90,7 +90,7 @@ fn mark(mark: &MetricMark) -> AnyView {
         Some(id) => view! { <a href=routes::operation(id)>{mark.text.clone()}</a> }.boxed(),
         None => mark.text.clone().into_any(),
     };
-    line(Tone::Info, text, mark.at)
+    timeline_item(Tone::Info, text, mark.at)
 }
 
 /// Only this page needs the chart library. A browser evaluates a module once, however often its script is added.
@@ -103,14 +103,14 @@ fn load_script() {
 
 async fn refresh(id: ClusterId, range: MetricRange, live: Live, charts: RwSignal<Charts>) {
     loop {
-        pause(REFRESH).await;
+        sleep(REFRESH_INTERVAL).await;
         if charts.try_with_untracked(|_| ()).is_none() {
             return;
         }
-        if !live.quiet()
-            && let Ok(new) = rpc::fleet::cluster_charts(id.clone(), range).await
+        if !live.is_offline()
+            && let Ok(updated) = rpc::fleet::cluster_charts(id.clone(), range).await
         {
-            let _ = charts.try_set(new);
+            let _ = charts.try_set(updated);
         }
     }
 }

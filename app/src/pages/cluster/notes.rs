@@ -4,13 +4,13 @@
 use crate::{
     clock::Clock,
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
+        confirm::ConfirmDialog,
         dialog::Dialog,
         field::{Field, Select},
-        form::{form, yes_or_cancel},
+        form::{dialog_buttons, form},
         icon::Icon,
-        labels::{Save, label_form, label_list},
-        sure::Sure,
+        labels::{SaveLabels, label_form, label_list},
         task::Task,
         toast::Toasts,
     },
@@ -23,30 +23,34 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action, ClusterId, Timestamp,
-    fleet::{Maintenance, Phase},
+    fleet::{Maintenance, MaintenancePhase},
 };
 use std::sync::Arc;
 
 /// Minutes that are offered.
-const MINUTES: [u32; 7] = [30, 60, 120, 240, 480, 1440, 4320];
+const MINUTE_OPTIONS: [u32; 7] = [30, 60, 120, 240, 480, 1440, 4320];
 
 /// `Maintenance window by anna until 14:00 UTC (2 h left): disks`; none when it is over.
-fn words(maintenance: &Maintenance, now: Timestamp) -> Option<String> {
+fn describe_window(maintenance: &Maintenance, now: Timestamp) -> Option<String> {
     let Maintenance { from, until, reason, actor, .. } = maintenance;
-    let left = format::age(until.since(now));
+    let remaining = format::age(until.since(now));
     Some(match maintenance.phase(now) {
-        Phase::Active => {
-            format!("Maintenance window by {actor} until {} ({left} left): {reason}", minute(*until))
+        MaintenancePhase::Active => {
+            format!("Maintenance window by {actor} until {} ({remaining} left): {reason}", format_to_minute(*until))
         }
-        Phase::Planned => {
-            format!("Maintenance window by {actor} from {} to {}: {reason}", minute(*from), minute(*until))
+        MaintenancePhase::Planned => {
+            format!(
+                "Maintenance window by {actor} from {} to {}: {reason}",
+                format_to_minute(*from),
+                format_to_minute(*until)
+            )
         }
-        Phase::Over => return None,
+        MaintenancePhase::Ended => return None,
     })
 }
 
 /// `2026-11-23 18:17 UTC`.
-fn minute(at: Timestamp) -> String {
+fn format_to_minute(at: Timestamp) -> String {
     at.to_utc_text().chars().take(16).collect::<String>() + " UTC"
 }
 
@@ -54,36 +58,43 @@ fn minute(at: Timestamp) -> String {
 pub(super) fn banner(view: ClusterSignal) -> AnyView {
     let clock = Clock::get();
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
-    let said = memo(move || {
+    let message = memo(move || {
         let now = clock.now();
-        view.with(|v| v.notes.maintenance.as_ref().and_then(|m| Some((words(m, now)?, m.phase(now) == Phase::Active))))
+        view.with(|v| {
+            v.notes
+                .maintenance
+                .as_ref()
+                .and_then(|m| Some((describe_window(m, now)?, m.phase(now) == MaintenancePhase::Active)))
+        })
     });
-    let may = Session::get().may_in(Some(&id.get_value()), Action::TendClusters);
+    let can_configure = Session::get().can_in(Some(&id.get_value()), Action::ConfigureClusters);
     let (open, task, toasts) = (RwSignal::new(false), Task::new(), Toasts::get());
     let end = Callback::new(move |()| {
         task.run(move || async move {
             rpc::fleet::end_maintenance(id.get_value()).await?;
-            toasts.say("Maintenance window ended");
+            toasts.show("Maintenance window ended");
             let _ = open.try_set(false);
             Ok(())
         });
     });
     let note = move || {
-        let (text, active) = said.get()?;
-        let more = active.then_some("Alerts are silenced, and other users cannot start operations on this cluster.");
-        let button = may.then(|| {
-            let press = Callback::new(move |()| open.set(true));
-            view! { <div class="form-actions"><Button label="End maintenance window…" on_press=press/></div> }.boxed()
+        let (text, active) = message.get()?;
+        let consequences =
+            active.then_some("Alerts are silenced, and other users cannot start operations on this cluster.");
+        let button = can_configure.then(|| {
+            let on_press = Callback::new(move |()| open.set(true));
+            view! { <div class="form-actions"><Button label="End maintenance window…" on_press=on_press/></div> }
+                .boxed()
         });
-        let body = view! { <div><p class="note-title">{text}</p><p>{more}</p>{button}</div> }.boxed();
+        let body = view! { <div><p class="note-title">{text}</p><p>{consequences}</p>{button}</div> }.boxed();
         Some(view! { <div class="note tone-info">{Icon::Info.view()}{body}</div> })
     };
     view! {
         <div role="status">{move || note()}</div>
-        <Sure open=open title="End the maintenance window?" yes="End window" look=Look::Primary task=task on_yes=end>
+        <ConfirmDialog open=open title="End the maintenance window?" confirm_label="End window" variant=ButtonVariant::Primary task=task on_confirm=end>
             <p>"Alerts resume immediately, and other users can start operations. Notify anyone who is working on \
              this cluster."</p>
-        </Sure>
+        </ConfirmDialog>
     }
     .boxed()
 }
@@ -94,45 +105,52 @@ pub(super) fn labels(view: ClusterSignal) -> AnyView {
 }
 
 /// The dialogs that edit labels and schedule a maintenance window.
-pub(super) fn dialogs(view: ClusterSignal, labelling: RwSignal<bool>, maintaining: RwSignal<bool>) -> AnyView {
+pub(super) fn dialogs(view: ClusterSignal, labels_open: RwSignal<bool>, maintenance_open: RwSignal<bool>) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
     let form = move || {
-        let save: Save = Arc::new(move |labels| Box::pin(rpc::fleet::set_labels(id.get_value(), labels)));
-        view.with_untracked(|v| label_form(&v.notes.labels, labelling, save))
+        let save: SaveLabels = Arc::new(move |labels| Box::pin(rpc::fleet::set_labels(id.get_value(), labels)));
+        view.with_untracked(|v| label_form(&v.notes.labels, labels_open, save))
     };
     view! {
-        <Dialog open=labelling title="Labels">{form()}</Dialog>
-        <Dialog open=maintaining title="Maintenance window">{maintenance_form(id, maintaining)}</Dialog>
+        <Dialog open=labels_open title="Labels">{form()}</Dialog>
+        <Dialog open=maintenance_open title="Maintenance window">{maintenance_form(id, maintenance_open)}</Dialog>
     }
     .boxed()
 }
 
 fn maintenance_form(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView {
-    let (after, lasts, reason) =
+    let (start_delay, duration, reason) =
         (RwSignal::new("0".to_owned()), RwSignal::new("60".to_owned()), RwSignal::new(String::new()));
     let (task, toasts) = (Task::new(), Toasts::get());
     let submit = Callback::new(move |()| {
         task.run(move || async move {
-            let minutes = |of: RwSignal<String>| of.with_untracked(|text| text.parse().unwrap_or_default());
-            rpc::fleet::set_maintenance(id.get_value(), minutes(after), minutes(lasts), reason.get_untracked()).await?;
-            toasts.say("Maintenance window scheduled");
+            let minutes = |field: RwSignal<String>| field.with_untracked(|text| text.parse().unwrap_or_default());
+            rpc::fleet::set_maintenance(
+                id.get_value(),
+                minutes(start_delay),
+                minutes(duration),
+                reason.get_untracked(),
+            )
+            .await?;
+            toasts.show("Maintenance window scheduled");
             let _ = open.try_set(false);
             Ok(())
         });
     });
-    let option =
-        |word: &str, minutes: u32| (minutes.to_string(), format!("{word}{}", format::age(u64::from(minutes) * 60_000)));
-    let begins: Vec<(String, String)> =
-        [("0".to_owned(), "now".to_owned())].into_iter().chain(MINUTES.map(|m| option("in ", m))).collect();
-    let lengths: Vec<(String, String)> = MINUTES.map(|m| option("", m)).into_iter().collect();
+    let option = |prefix: &str, minutes: u32| {
+        (minutes.to_string(), format!("{prefix}{}", format::age(u64::from(minutes) * 60_000)))
+    };
+    let start_options: Vec<(String, String)> =
+        [("0".to_owned(), "now".to_owned())].into_iter().chain(MINUTE_OPTIONS.map(|m| option("in ", m))).collect();
+    let duration_options: Vec<(String, String)> = MINUTE_OPTIONS.map(|m| option("", m)).into_iter().collect();
     let fields = view! {
         <p>"During the window, alerts are silenced and other users cannot start operations on this cluster. \
          Snapshots continue. Restore drills and scheduled defragmentation do not start."</p>
-        <Select label="Start" name="maintenance_begins" value=after options=begins error=task.field("from")/>
-        <Select label="Duration" name="maintenance_lasts" value=lasts options=lengths error=task.field("until")/>
-        <Field label="Reason" name="maintenance_reason" value=reason error=task.field("reason") hint="Shown to other users"/>
+        <Select label="Start" name="maintenance_begins" value=start_delay options=start_options error=task.field_error("from")/>
+        <Select label="Duration" name="maintenance_lasts" value=duration options=duration_options error=task.field_error("until")/>
+        <Field label="Reason" name="maintenance_reason" value=reason error=task.field_error("reason") hint="Shown to other users"/>
     };
-    form(task, submit, fields.into_any(), yes_or_cancel("Schedule", task, open))
+    form(task, submit, fields.into_any(), dialog_buttons("Schedule", task, open))
 }
 
 #[cfg(test)]
@@ -141,7 +159,7 @@ mod tests {
     use quorate_domain::UserId;
 
     #[test]
-    fn whoever_is_kept_off_reads_by_whom_until_when_and_why() {
+    fn describes_active_planned_and_ended_maintenance_windows() {
         let maintenance = Maintenance {
             from: Timestamp(1_700_000_000_000),
             until: Timestamp(1_700_007_200_000),
@@ -149,12 +167,15 @@ mod tests {
             actor: "anna".into(),
             user: UserId::from_random([1; 10]),
         };
-        let at = |millis| words(&maintenance, maintenance.from.plus_millis(millis));
-        assert_eq!(at(0).as_deref(), Some("Maintenance window by anna until 2023-11-15 00:13 UTC (2 h left): disks"));
+        let text_at = |millis| describe_window(&maintenance, maintenance.from.plus_millis(millis));
         assert_eq!(
-            at(-1000).as_deref(),
+            text_at(0).as_deref(),
+            Some("Maintenance window by anna until 2023-11-15 00:13 UTC (2 h left): disks")
+        );
+        assert_eq!(
+            text_at(-1000).as_deref(),
             Some("Maintenance window by anna from 2023-11-14 22:13 UTC to 2023-11-15 00:13 UTC: disks")
         );
-        assert_eq!(at(7_200_000), None);
+        assert_eq!(text_at(7_200_000), None);
     }
 }

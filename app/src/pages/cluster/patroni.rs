@@ -20,19 +20,19 @@ const COLUMNS: [Column; 6] = [
 
 /// The panel, where there are scopes.
 pub(super) fn panel(id: ClusterId) -> AnyView {
-    let found = RwSignal::new(Vec::<PatroniScope>::new());
+    let patroni_scopes = RwSignal::new(Vec::<PatroniScope>::new());
     Effect::new(move |_| {
         let id = id.clone();
         spawn_local(async move {
             if let Ok(scopes) = rpc::clusters::patroni(id).await {
-                let _ = found.try_set(scopes);
+                let _ = patroni_scopes.try_set(scopes);
             }
         });
     });
-    let rows = memo(move || found.with(|scopes| scopes.iter().map(row).collect::<Vec<_>>()));
-    let some = memo(move || found.with(|scopes| !scopes.is_empty()));
+    let rows = memo(move || patroni_scopes.with(|scopes| scopes.iter().map(row).collect::<Vec<_>>()));
+    let has_scopes = memo(move || patroni_scopes.with(|scopes| !scopes.is_empty()));
     let view = move || {
-        some.get().then(|| {
+        has_scopes.get().then(|| {
             view! {
                 <section class="panel" aria-label="Patroni">
                     <h2>"Patroni"</h2>
@@ -49,12 +49,12 @@ pub(super) fn panel(id: ClusterId) -> AnyView {
 
 fn row(scope: &PatroniScope) -> Row {
     let seconds = |n: u32| Cell::Number { value: n.into(), text: format!("{n} s") };
-    let none = if scope.initialized { "no leader key" } else { "not initialized" };
+    let placeholder = if scope.initialized { "no leader key" } else { "not initialized" };
     Row {
         key: format!("{}{}", scope.namespace, scope.name()),
         cells: vec![
             Cell::Text(scope.name()),
-            scope.leader.clone().map_or(Cell::Muted(none.into()), Cell::Text),
+            scope.leader.clone().map_or(Cell::Muted(placeholder.into()), Cell::Text),
             seconds(scope.ttl),
             seconds(scope.retry_timeout),
             Cell::Text(if scope.failsafe_mode { "on" } else { "off" }.into()),

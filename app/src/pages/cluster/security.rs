@@ -6,9 +6,9 @@ mod connect;
 mod roles;
 mod users;
 
-use super::below_head;
+use super::tab_page;
 use crate::{
-    components::{dialog::open_while, sure::Sure, task::Task, toast::Toasts},
+    components::{confirm::ConfirmDialog, dialog::open_while_some, task::Task, toast::Toasts},
     data::Boxed,
     error::AppError,
     live::ClusterSignal,
@@ -21,19 +21,19 @@ use quorate_domain::{Action, ClusterId};
 /// The page.
 #[component]
 pub(crate) fn Security() -> AnyView {
-    below_head(panels)
+    tab_page(panels)
 }
 
 fn panels(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
-    let admin = Session::get().may_in(Some(&id), Action::RunDangerous);
+    let is_admin = Session::get().can_in(Some(&id), Action::RunDangerous);
     let pki = Fetched::new(&id, rpc::security::stored_pki);
     let served = Fetched::new(&id, rpc::security::certificates);
     view! {
-        {certificates::panel(view.clone(), served, admin)}
-        {authority::panel(view.clone(), pki, served.reload, admin)}
-        {admin.then(|| users::panels(&id))}
-        {connect::panel(view, pki.value, admin)}
+        {certificates::panel(view.clone(), served, is_admin)}
+        {authority::panel(view.clone(), pki, served.reload, is_admin)}
+        {is_admin.then(|| users::panels(&id))}
+        {connect::panel(view, pki.value, is_admin)}
     }
     .boxed()
 }
@@ -62,9 +62,9 @@ impl<T: Send + Sync + 'static> Fetched<T> {
         let (cluster, value, task) = (StoredValue::new(id.clone()), RwSignal::new(None), Task::new());
         let reload = Callback::new(move |()| {
             task.run(move || {
-                let answer = request(cluster.get_value());
+                let response = request(cluster.get_value());
                 async move {
-                    let _ = value.try_set(Some(answer.await?));
+                    let _ = value.try_set(Some(response.await?));
                     Ok(())
                 }
             });
@@ -79,23 +79,23 @@ impl<T: Send + Sync + 'static> Fetched<T> {
 /// Asks before the object named in `target` is deleted. `what` is its kind, such as "user".
 fn confirm_deletion<F: Future<Output = Result<(), AppError>> + 'static>(
     target: RwSignal<Option<String>>,
-    what: &'static str,
+    kind: &'static str,
     consequence: &'static str,
     delete: impl Fn(String) -> F + Copy + Send + Sync + 'static,
 ) -> AnyView {
-    let (open, task, toasts) = (open_while(target), Task::new(), Toasts::get());
-    let title = Signal::derive(move || format!("Delete {what} {}?", target.get().unwrap_or_default()));
+    let (open, task, toasts) = (open_while_some(target), Task::new(), Toasts::get());
+    let title = Signal::derive(move || format!("Delete {kind} {}?", target.get().unwrap_or_default()));
     let on_yes = Callback::new(move |()| {
         let name = target.get_untracked().unwrap_or_default();
         task.run(move || {
-            let (deleted, done) = (delete(name.clone()), format!("Deleted {what} {name}"));
+            let (deletion, message) = (delete(name.clone()), format!("Deleted {kind} {name}"));
             async move {
-                deleted.await?;
+                deletion.await?;
                 let _ = open.try_set(false);
-                toasts.say(done);
+                toasts.show(message);
                 Ok(())
             }
         });
     });
-    view! { <Sure open=open title=title yes="Delete" task=task on_yes=on_yes><p>{consequence}</p></Sure> }.boxed()
+    view! { <ConfirmDialog open=open title=title confirm_label="Delete" task=task on_confirm=on_yes><p>{consequence}</p></ConfirmDialog> }.boxed()
 }

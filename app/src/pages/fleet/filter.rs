@@ -3,7 +3,7 @@
 
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         dialog::Dialog,
         field::Field,
         keyed::keyed,
@@ -20,7 +20,7 @@ use leptos::{ev, prelude::*};
 use quorate_domain::fleet::SavedFilter;
 
 /// The URL of one page of the filtered list.
-pub(super) fn place(query: &str, page: usize) -> String {
+pub(super) fn page_url(query: &str, page: usize) -> String {
     let (fleet, escaped) = (routes::FLEET, routes::escape(query));
     match (query.is_empty(), page) {
         (true, 1) => fleet.into(),
@@ -31,37 +31,37 @@ pub(super) fn place(query: &str, page: usize) -> String {
 }
 
 /// The field, the kept filters, and the dialog that keeps them.
-pub(super) fn bar(wanted: RwSignal<String>, filters: Vec<SavedFilter>) -> AnyView {
+pub(super) fn bar(filter_text: RwSignal<String>, filters: Vec<SavedFilter>) -> AnyView {
     let navigator = Navigator::get();
     let (filters, open) = (RwSignal::new(filters), RwSignal::new(false));
-    let settle = Callback::new(move |()| navigator.replace(place(wanted.get_untracked().trim(), 1)));
+    let update_url = Callback::new(move |()| navigator.replace(page_url(filter_text.get_untracked().trim(), 1)));
     let link = move |filter: &SavedFilter| {
         let query = filter.query.clone();
-        let here = move || wanted.with(|wanted| *wanted == query).then_some("true");
-        view! { <li><a class="label" href=place(&filter.query, 1) title=filter.query.clone() aria-current=here>{filter.name.clone()}</a></li> }
+        let aria_current = move || filter_text.with(|filter_text| *filter_text == query).then_some("true");
+        view! { <li><a class="label" href=page_url(&filter.query, 1) title=filter.query.clone() aria-current=aria_current>{filter.name.clone()}</a></li> }
             .boxed()
     };
     let key = |filter: &SavedFilter| format!("{}\n{}", filter.name, filter.query);
     view! {
         <div class="fleet-bar">
-            {search_field(wanted, routes::FLEET, "Filter clusters", "Filter: name, env=prod, 3.5, host", settle)}
+            {search_field(filter_text, routes::FLEET, "Filter clusters", "Filter: name, env=prod, 3.5, host", update_url)}
             <ul class="labels" aria-label="Saved filters">{keyed(move || filters.get(), key, link)}</ul>
-            <Button label="Saved filters…" look=Look::Bare on_press=Callback::new(move |()| open.set(true))/>
+            <Button label="Saved filters…" variant=ButtonVariant::Bare on_press=Callback::new(move |()| open.set(true))/>
         </div>
-        <Dialog open=open title="Saved filters">{move || content(wanted, filters, open)}</Dialog>
+        <Dialog open=open title="Saved filters">{move || content(filter_text, filters, open)}</Dialog>
     }
     .boxed()
 }
 
-fn content(wanted: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, open: RwSignal<bool>) -> AnyView {
-    let (name, query) = (RwSignal::new(String::new()), RwSignal::new(wanted.get_untracked()));
+fn content(filter_text: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, open: RwSignal<bool>) -> AnyView {
+    let (name, query) = (RwSignal::new(String::new()), RwSignal::new(filter_text.get_untracked()));
     let (task, toasts) = (Task::new(), Toasts::get());
     let submit = move |event: ev::SubmitEvent| {
         event.prevent_default();
         task.run(move || async move {
-            let all = rpc::fleet::save_filter(name.get_untracked(), query.get_untracked()).await?;
-            let _ = filters.try_set(all);
-            toasts.say("Filter saved");
+            let saved = rpc::fleet::save_filter(name.get_untracked(), query.get_untracked()).await?;
+            let _ = filters.try_set(saved);
+            toasts.show("Filter saved");
             let _ = open.try_set(false);
             Ok(())
         });
@@ -70,23 +70,23 @@ fn content(wanted: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, open: 
         task.run(move || {
             let filter = filter.clone();
             async move {
-                let left = rpc::fleet::delete_filter(filter.name.clone()).await?;
-                let _ = filters.try_set(left);
+                let remaining = rpc::fleet::delete_filter(filter.name.clone()).await?;
+                let _ = filters.try_set(remaining);
                 // Whoever did not mean it has it back with Save.
                 let _ = (name.try_set(filter.name), query.try_set(filter.query));
-                toasts.say("Filter deleted. Select Save to restore it.");
+                toasts.show("Filter deleted. Select Save to restore it.");
                 Ok(())
             }
         });
     };
     let row = move |filter: &SavedFilter| {
-        let this = filter.clone();
-        let press = Callback::new(move |()| delete(this.clone()));
+        let row_filter = filter.clone();
+        let on_press = Callback::new(move |()| delete(row_filter.clone()));
         view! {
             <li>
-                <a href=place(&filter.query, 1) on:click=move |_| open.set(false)>{filter.name.clone()}</a>
+                <a href=page_url(&filter.query, 1) on:click=move |_| open.set(false)>{filter.name.clone()}</a>
                 " "<code>{filter.query.clone()}</code>" "
-                <Button label=format!("Delete {}", filter.name) look=Look::Bare on_press=press/>
+                <Button label=format!("Delete {}", filter.name) variant=ButtonVariant::Bare on_press=on_press/>
             </li>
         }
         .boxed()
@@ -95,18 +95,18 @@ fn content(wanted: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, open: 
     view! {
         <ul class="filter-list">{keyed(move || filters.get(), key, row)}</ul>
         <form class="form" on:submit=submit>
-            <Field label="Name" name="filter_name" value=name error=task.field("name")/>
+            <Field label="Name" name="filter_name" value=name error=task.field_error("name")/>
             <Field
                 label="Filter"
                 name="filter_query"
                 value=query
                 mono=true
-                error=task.field("query")
+                error=task.field_error("query")
                 hint="All words must match. env=prod matches a label; -word excludes."
             />
-            <ProblemBox problem=task.general()/>
+            <ProblemBox problem=task.general_error()/>
             <div class="form-actions">
-                <Button label="Save" look=Look::Primary submit=true busy=task.busy/>
+                <Button label="Save" variant=ButtonVariant::Primary submit=true busy=task.busy/>
                 <Button label="Close" on_press=Callback::new(move |()| open.set(false))/>
             </div>
         </form>
@@ -119,8 +119,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filter_is_a_link() {
-        assert_eq!(place("", 1), "/");
-        assert_eq!(place("env=prod a&b", 2), "/?q=env%3Dprod%20a%26b&page=2");
+    fn page_url_encodes_the_filter_and_page() {
+        assert_eq!(page_url("", 1), "/");
+        assert_eq!(page_url("env=prod a&b", 2), "/?q=env%3Dprod%20a%26b&page=2");
     }
 }

@@ -1,7 +1,7 @@
 //! Orders the cluster list and selects one page of it, on the server.
 
 use super::rows;
-use crate::{components::table::Sort, pages::backups::standing, rpc::fleet::PAGE_SIZE};
+use crate::{components::table::Sort, pages::backups::status, rpc::fleet::PAGE_SIZE};
 use quorate_domain::{
     ClusterId, Timestamp,
     cluster::{ClusterView, HealthLevel},
@@ -20,11 +20,11 @@ pub(crate) fn select_page(
     // Worst first. A silenced cluster ranks with those that were not polled yet.
     views.sort_by_cached_key(|view| {
         let level = view.health().level;
-        Reverse(if view.health_silenced(now) { level.min(HealthLevel::Unknown) } else { level })
+        Reverse(if view.is_health_silenced(now) { level.min(HealthLevel::Unknown) } else { level })
     });
     if let Some((column, descending)) = sort.filter(|(column, _)| *column < rows::COLUMNS.len()) {
         let cell = |view: &ClusterView| {
-            rows::row(view, None, now, standing::cell(backups.get(&view.id), now)).cells.swap_remove(column)
+            rows::row(view, None, now, status::cell(backups.get(&view.id), now)).cells.swap_remove(column)
         };
         let mut keyed: Vec<_> = views.into_iter().map(|view| (cell(&view), view)).collect();
         keyed.sort_by(|(a, _), (b, _)| if descending { b.compare(a) } else { a.compare(b) });
@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_clusters_come_first_unless_they_are_silenced() {
+    fn worst_clusters_come_first_unless_silenced() {
         let silenced = ClusterView { notes: sample::notes(NOW), ..sample::view("quiet", 3, 1) };
         let views = [
             sample::view("a", 3, 3),
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn sorting_covers_all_pages_and_a_missing_page_becomes_the_nearest() {
+    fn sorts_across_pages_and_clamps_the_page_number() {
         let views: Vec<_> = (0..=PAGE_SIZE).map(|n| sample::view(&format!("c{n:03}"), 3, 3)).collect();
         assert_eq!(names(&views, Some((0, true)), 2), (2, vec!["c000".to_owned()]));
         assert_eq!(names(&views, Some((99, true)), 99), (2, vec![format!("c{PAGE_SIZE:03}")]));

@@ -10,7 +10,7 @@ use crate::{
 use quorate_domain::{
     Timestamp,
     cluster::{ClusterView, HealthLevel, HealthReason},
-    fleet::Phase,
+    fleet::MaintenancePhase,
 };
 
 pub(super) const COLUMNS: [Column; 9] = [
@@ -38,7 +38,7 @@ pub(crate) fn health_cell(view: &ClusterView, stale: Option<Timestamp>, now: Tim
         let text = format!("Stale since {}: {}", since.to_utc_text(), health.text);
         return Cell::Badge { tone: Tone::Quiet, text };
     }
-    if health.level > HealthLevel::Unknown && view.health_silenced(now) {
+    if health.level > HealthLevel::Unknown && view.is_health_silenced(now) {
         return Cell::Badge { tone: Tone::Quiet, text: format!("Silenced: {}", health.text) };
     }
     Cell::Badge { tone: health_tone(view), text: health.text }
@@ -46,12 +46,12 @@ pub(crate) fn health_cell(view: &ClusterView, stale: Option<Timestamp>, now: Tim
 
 /// The versions that members run, newest first; more than one during an upgrade.
 pub(crate) fn versions(view: &ClusterView) -> String {
-    let mut all: Vec<&str> =
+    let mut versions: Vec<&str> =
         view.members.iter().filter_map(|m| m.status.as_ref()).map(|s| s.version.as_str()).collect();
-    crate::order::sort_by_key(&mut all, |version| *version);
-    all.dedup();
-    all.reverse();
-    all.join(", ")
+    crate::sorting::sort_by_key(&mut versions, |version| *version);
+    versions.dedup();
+    versions.reverse();
+    versions.join(", ")
 }
 
 /// The greatest revision that a member answered.
@@ -74,12 +74,12 @@ fn db_cell(view: &ClusterView) -> Cell {
 /// The name with what people noted.
 fn name_cell(view: &ClusterView, now: Timestamp) -> Cell {
     let state = view.notes.maintenance.as_ref().and_then(|m| match m.phase(now) {
-        Phase::Active => Some(format!("maintenance window, {} left", format::age(m.until.since(now)))),
-        Phase::Planned => Some(format!("maintenance window {}", format::until(m.from.since(now)))),
-        Phase::Over => None,
+        MaintenancePhase::Active => Some(format!("maintenance window, {} left", format::age(m.until.since(now)))),
+        MaintenancePhase::Planned => Some(format!("maintenance window {}", format::until(m.from.since(now)))),
+        MaintenancePhase::Ended => None,
     });
     let (href, text) = (routes::cluster(&view.id), view.name.clone());
-    Cell::Noted { href, text, note: String::new(), state, labels: view.notes.labels.clone() }
+    Cell::AnnotatedLink { href, text, note: String::new(), state, labels: view.notes.labels.clone() }
 }
 
 pub(super) fn row(view: &ClusterView, stale: Option<Timestamp>, now: Timestamp, backup: Cell) -> Row {
@@ -111,7 +111,7 @@ mod tests {
     const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
     #[test]
-    fn a_stale_view_claims_no_health() {
+    fn stale_view_is_not_shown_as_healthy() {
         let view = sample::view("demo", 3, 3);
         let Cell::Badge { tone, text } = health_cell(&view, Some(view.taken_at), NOW) else { panic!("a badge") };
         assert_eq!(tone, Tone::Quiet);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_maintenance_window_does_not_silence_an_unfenced_host() {
+    fn maintenance_window_does_not_silence_an_unfenced_host() {
         let view =
             ClusterView { unfenced: vec!["lab2".into()], notes: sample::notes(NOW), ..sample::view("rescued", 1, 1) };
         let text = "Not fenced: lab2; 1 of 1 voters, can lose 0".to_owned();
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn an_upgrade_shows_both_versions_newest_first() {
+    fn shows_both_versions_newest_first_during_an_upgrade() {
         let mut view = sample::view("demo", 3, 3);
         if let Some(status) = view.members[0].status.as_mut() {
             status.version = "3.5.30".into();
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_silenced_keeps_its_words_and_what_is_well_needs_none() {
+    fn silenced_alarm_keeps_its_message_and_healthy_stays_ok() {
         let mut view = sample::view("demo", 3, 2);
         view.notes = sample::notes(NOW);
         let Cell::Badge { tone, text } = health_cell(&view, None, NOW) else { panic!("a badge") };
@@ -144,9 +144,9 @@ mod tests {
             (tone, text.as_str()),
             (Tone::Quiet, "Silenced: At risk: 2 of 3 voters, one more failure stops writes")
         );
-        let well = ClusterView { notes: view.notes.clone(), ..sample::view("demo", 3, 3) };
-        assert!(matches!(health_cell(&well, None, NOW), Cell::Badge { tone: Tone::Ok, .. }));
-        let Cell::Noted { state, labels, .. } = name_cell(&view, NOW) else { panic!("a name") };
+        let healthy = ClusterView { notes: view.notes.clone(), ..sample::view("demo", 3, 3) };
+        assert!(matches!(health_cell(&healthy, None, NOW), Cell::Badge { tone: Tone::Ok, .. }));
+        let Cell::AnnotatedLink { state, labels, .. } = name_cell(&view, NOW) else { panic!("a name") };
         assert_eq!(
             (state.as_deref(), labels.as_slice()),
             (Some("maintenance window, 1 h left"), &["env=prod".to_owned()][..])

@@ -4,10 +4,10 @@
 use crate::{
     components::{
         badge::Tone,
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         keyed::keyed,
         task::Task,
-        timeline::line,
+        timeline::timeline_item,
     },
     data::Boxed,
     routes, rpc,
@@ -15,7 +15,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     HostId,
-    host_history::{HistoryMark, HostEvent, HostEventKind},
+    host_history::{HistoryCursor, HostEvent, HostEventKind},
 };
 
 /// How much an event weighs.
@@ -31,35 +31,36 @@ fn tone(event: &HostEvent) -> Tone {
 }
 
 /// Whether an answer of so many events may not have been the last.
-fn whole(events: usize) -> bool {
-    events >= rpc::many_hosts::EVENTS as usize
+fn is_full_page(count: usize) -> bool {
+    count >= rpc::bulk_hosts::EVENT_PAGE_SIZE as usize
 }
 
 /// The place of an event; what has none comes last.
-fn mark(event: &HostEvent) -> Option<HistoryMark> {
+fn position(event: &HostEvent) -> Option<HistoryCursor> {
     event.mark.parse().ok()
 }
 
 /// Puts `new` among `events`, newest first, in place of those that are there already.
-pub(super) fn merge(events: &mut Vec<HostEvent>, new: Vec<HostEvent>) {
-    events.retain(|known| new.iter().all(|event| event.mark != known.mark));
-    events.extend(new);
-    crate::order::sort_by_key(events, |event| std::cmp::Reverse(mark(event)));
+pub(super) fn merge(events: &mut Vec<HostEvent>, incoming: Vec<HostEvent>) {
+    events.retain(|existing| incoming.iter().all(|event| event.mark != existing.mark));
+    events.extend(incoming);
+    crate::sorting::sort_by_key(events, |event| std::cmp::Reverse(position(event)));
 }
 
 /// The panel.
 pub(super) fn panel(id: HostId, events: RwSignal<Vec<HostEvent>>) -> AnyView {
     let task = Task::new();
     // Whether the last answer was a whole one: then there may be more.
-    let more = RwSignal::new(whole(events.with_untracked(Vec::len)));
+    let has_more = RwSignal::new(is_full_page(events.with_untracked(Vec::len)));
     let older = Callback::new(move |()| {
         let id = id.clone();
         task.run(move || {
-            let (id, before) = (id.clone(), events.with_untracked(|all| all.last().map(|event| event.mark.clone())));
+            let (id, before) =
+                (id.clone(), events.with_untracked(|events| events.last().map(|event| event.mark.clone())));
             async move {
-                let older = rpc::many_hosts::host_events(id, before).await?;
-                let _ = more.try_set(whole(older.len()));
-                let _ = events.try_update(|all| merge(all, older));
+                let older = rpc::bulk_hosts::host_events(id, before).await?;
+                let _ = has_more.try_set(is_full_page(older.len()));
+                let _ = events.try_update(|events| merge(events, older));
                 Ok(())
             }
         });
@@ -69,7 +70,7 @@ pub(super) fn panel(id: HostId, events: RwSignal<Vec<HostEvent>>) -> AnyView {
         <section class="panel" aria-label="History">
             <h2>"History"</h2>
             <ol class="timeline" tabindex="0" aria-label="Events, newest first">{keyed(move || events.get(), key, entry)}</ol>
-            {move || more.get().then(|| view! { <Button label="Older" look=Look::Bare busy=task.busy on_press=older/> })}
+            {move || has_more.get().then(|| view! { <Button label="Older" variant=ButtonVariant::Bare busy=task.busy on_press=older/> })}
         </section>
     }
     .boxed()
@@ -84,7 +85,7 @@ fn entry(event: &HostEvent) -> AnyView {
     let state = event.state.map(|state| format!(" · {}", state.label()));
     let actor = (!event.actor.is_empty()).then(|| format!(" · by {}", event.actor));
     let text = view! { {text}<span class="muted">{state}{actor}</span> }.into_any();
-    line(tone(event), text, event.at)
+    timeline_item(tone(event), text, event.at)
 }
 
 #[cfg(test)]
@@ -100,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_that_went_on_is_shown_once_and_older_events_find_their_place() {
+    fn merge_replaces_updated_operations_and_sorts_older_events() {
         let mut events = vec![event("9-o-1", Some(OperationState::Running)), event("5-e-3", None)];
         merge(&mut events, vec![event("10-e-4", None), event("9-o-1", Some(OperationState::Done))]);
         merge(&mut events, vec![event("5-e-2", None)]);

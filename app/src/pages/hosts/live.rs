@@ -11,117 +11,119 @@ use quorate_domain::{
 use std::time::Duration;
 
 /// For so long changes are gathered before they are read.
-const GATHERED: Duration = Duration::from_millis(300);
+const BATCH_DELAY: Duration = Duration::from_millis(300);
 
 /// What has to be read again.
 #[derive(Default, PartialEq)]
-struct Stale {
+struct StaleHosts {
     all: bool,
     hosts: Vec<HostId>,
 }
 
 /// The list: a changed host is read again, and all of them when some changes may have been missed.
 pub(crate) fn live_hosts(hosts: Vec<HostSummary>) -> RwSignal<Vec<HostSummary>> {
-    let (all, stale, live) = (RwSignal::new(hosts), StoredValue::new(None), Live::get());
+    let (host_list, stale, live) = (RwSignal::new(hosts), StoredValue::new(None), Live::get());
     let apply = move |message| {
         if let LiveMessage::HostChanged { host } = message {
-            gather(all, stale, Some(host));
+            mark_stale(host_list, stale, Some(host));
         }
     };
-    live.keep_current(move || gather(all, stale, None), apply);
-    all
+    live.keep_current(move || mark_stale(host_list, stale, None), apply);
+    host_list
 }
 
 /// The hosts that are `wanted` and answer over SSH. They are tested again after each change of a host.
-pub(crate) fn reachable_hosts(wanted: fn(&HostSummary) -> bool) -> Signal<Vec<HostSummary>> {
-    if !Session::get().may(Action::CheckHosts) {
+pub(crate) fn reachable_hosts(include: fn(&HostSummary) -> bool) -> Signal<Vec<HostSummary>> {
+    if !Session::get().can(Action::CheckHosts) {
         return Signal::stored(Vec::new());
     }
-    let (all, reachable) = (live_hosts(Vec::new()), RwSignal::new(Vec::<HostId>::new()));
-    let latest = StoredValue::new(0_u32);
+    let (host_list, reachable) = (live_hosts(Vec::new()), RwSignal::new(Vec::<HostId>::new()));
+    let latest_request = StoredValue::new(0_u32);
     Effect::new(move |_| {
-        let ids: Vec<HostId> =
-            all.with(|all| all.iter().filter(|host| wanted(host)).map(|host| host.id.clone()).collect());
+        let ids: Vec<HostId> = host_list
+            .with(|host_list| host_list.iter().filter(|host| include(host)).map(|host| host.id.clone()).collect());
         if ids.is_empty() {
             return;
         }
-        latest.update_value(|number| *number += 1);
-        let number = latest.get_value();
+        latest_request.update_value(|request_id| *request_id += 1);
+        let request_id = latest_request.get_value();
         spawn_local(async move {
-            if let Ok(found) = rpc::many_hosts::reachable_hosts(ids).await
-                && latest.try_get_value() == Some(number)
+            if let Ok(reachable_ids) = rpc::bulk_hosts::reachable_hosts(ids).await
+                && latest_request.try_get_value() == Some(request_id)
             {
-                reachable.set(found);
+                reachable.set(reachable_ids);
             }
         });
     });
     Signal::derive(move || {
-        let shown = |host: &&HostSummary| wanted(host) && reachable.with(|ids| ids.contains(&host.id));
-        all.with(|all| all.iter().filter(shown).cloned().collect())
+        let is_listed = |host: &&HostSummary| include(host) && reachable.with(|ids| ids.contains(&host.id));
+        host_list.with(|host_list| host_list.iter().filter(is_listed).cloned().collect())
     })
 }
 
 /// Notes that one host has to be read again, or all. `stale` is none while no reading is due or under way.
-fn gather(all: RwSignal<Vec<HostSummary>>, stale: StoredValue<Option<Stale>>, host: Option<HostId>) {
-    stale.try_update_value(|noted| {
-        if noted.is_none() {
-            read_soon(all, stale);
+fn mark_stale(host_list: RwSignal<Vec<HostSummary>>, stale: StoredValue<Option<StaleHosts>>, host: Option<HostId>) {
+    stale.try_update_value(|pending| {
+        if pending.is_none() {
+            schedule_reload(host_list, stale);
         }
-        let noted = noted.get_or_insert_default();
+        let pending = pending.get_or_insert_default();
         match host {
-            Some(host) if noted.hosts.contains(&host) => {}
-            Some(host) => noted.hosts.push(host),
-            None => noted.all = true,
+            Some(host) if pending.hosts.contains(&host) => {}
+            Some(host) => pending.hosts.push(host),
+            None => pending.all = true,
         }
     });
 }
 
 /// Reads what is stale, and only then what became so meanwhile: no slow answer takes the place of a newer one.
-fn read_soon(all: RwSignal<Vec<HostSummary>>, stale: StoredValue<Option<Stale>>) {
-    let read = async move {
-        let Some(due) = stale.try_update_value(|noted| noted.replace(Stale::default())).flatten() else { return };
+fn schedule_reload(host_list: RwSignal<Vec<HostSummary>>, stale: StoredValue<Option<StaleHosts>>) {
+    let reload = async move {
+        let Some(due) = stale.try_update_value(|pending| pending.replace(StaleHosts::default())).flatten() else {
+            return;
+        };
         if due.all {
-            read_all(all).await;
+            load_all(host_list).await;
         } else {
-            read_some(all, due.hosts).await;
+            load_by_id(host_list, due.hosts).await;
         }
-        stale.try_update_value(|noted| {
-            if noted.take_if(|noted| *noted == Stale::default()).is_none() {
-                read_soon(all, stale);
+        stale.try_update_value(|pending| {
+            if pending.take_if(|pending| *pending == StaleHosts::default()).is_none() {
+                schedule_reload(host_list, stale);
             }
         });
     };
-    set_timeout(move || spawn_local(read), GATHERED);
+    set_timeout(move || spawn_local(reload), BATCH_DELAY);
 }
 
-async fn read_all(all: RwSignal<Vec<HostSummary>>) {
+async fn load_all(host_list: RwSignal<Vec<HostSummary>>) {
     if let Ok(hosts) = rpc::hosts::hosts().await
-        && all.try_with_untracked(|all| *all != hosts) == Some(true)
+        && host_list.try_with_untracked(|host_list| *host_list != hosts) == Some(true)
     {
-        all.set(hosts);
+        host_list.set(hosts);
     }
 }
 
-async fn read_some(all: RwSignal<Vec<HostSummary>>, ids: Vec<HostId>) {
-    if let Ok(found) = rpc::many_hosts::some_hosts(ids.clone()).await {
-        let _ = all.try_update(|all| replace(all, &ids, found));
+async fn load_by_id(host_list: RwSignal<Vec<HostSummary>>, ids: Vec<HostId>) {
+    if let Ok(loaded) = rpc::bulk_hosts::hosts_by_id(ids.clone()).await {
+        let _ = host_list.try_update(|host_list| replace(host_list, &ids, loaded));
     }
 }
 
 /// Reads some hosts again at once; those that are gone leave the list.
-pub(crate) fn reread(all: RwSignal<Vec<HostSummary>>, ids: Vec<HostId>) {
-    spawn_local(read_some(all, ids));
+pub(crate) fn reload_hosts(host_list: RwSignal<Vec<HostSummary>>, ids: Vec<HostId>) {
+    spawn_local(load_by_id(host_list, ids));
 }
 
 /// Puts what was `found` of `ids` into the list, which stays in the order of names.
-fn replace(all: &mut Vec<HostSummary>, ids: &[HostId], found: Vec<HostSummary>) {
-    all.retain(|known| !ids.contains(&known.id));
-    all.extend(found);
-    crate::order::sort_by_key(all, |host| host.name.to_lowercase());
+fn replace(host_list: &mut Vec<HostSummary>, ids: &[HostId], loaded: Vec<HostSummary>) {
+    host_list.retain(|host| !ids.contains(&host.id));
+    host_list.extend(loaded);
+    crate::sorting::sort_by_key(host_list, |host| host.name.to_lowercase());
 }
 
 /// Whatever a card or a line says of a host: it is made anew when this changes.
-pub(crate) fn as_shown(host: &HostSummary) -> String {
+pub(crate) fn render_key(host: &HostSummary) -> String {
     use quorate_domain::host::Contact;
     let (trust, keys) = match &host.trust {
         Trust::Trusted { keys, .. } => ("trusted", keys),
@@ -135,12 +137,12 @@ pub(crate) fn as_shown(host: &HostSummary) -> String {
     };
     let facts = host.facts.as_ref().map_or(0, |facts| facts.taken_at.0);
     let claims = [host.cluster.as_ref().map(ToString::to_string), host.operation.as_ref().map(ToString::to_string)];
-    let mut words = vec![host.id.to_string(), host.name.clone(), host.target(), trust.into(), reason.into()];
-    words.extend(keys.iter().map(|key| key.fingerprint.clone()));
-    words.extend(claims.into_iter().map(Option::unwrap_or_default));
-    words.extend([at, facts].map(|millis| millis.to_string()));
-    words.extend(host.labels.iter().cloned());
-    words.join(" ")
+    let mut parts = vec![host.id.to_string(), host.name.clone(), host.target(), trust.into(), reason.into()];
+    parts.extend(keys.iter().map(|key| key.fingerprint.clone()));
+    parts.extend(claims.into_iter().map(Option::unwrap_or_default));
+    parts.extend([at, facts].map(|millis| millis.to_string()));
+    parts.extend(host.labels.iter().cloned());
+    parts.join(" ")
 }
 
 #[cfg(test)]
@@ -149,11 +151,11 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn what_was_read_again_takes_its_place_and_what_is_gone_leaves() {
-        let mut all = vec![sample::host(1), sample::host(2), sample::host(3)];
+    fn replace_updates_reloaded_hosts_and_drops_deleted_ones() {
+        let mut host_list = vec![sample::host(1), sample::host(2), sample::host(3)];
         let ids = [sample::host(1).id, sample::host(2).id, sample::host(4).id];
         let renamed = HostSummary { name: "LAB9".into(), ..sample::host(1) };
-        replace(&mut all, &ids, vec![renamed, sample::host(4)]);
-        assert_eq!(all.iter().map(|host| host.name.as_str()).collect::<Vec<_>>(), ["lab3", "lab4", "LAB9"]);
+        replace(&mut host_list, &ids, vec![renamed, sample::host(4)]);
+        assert_eq!(host_list.iter().map(|host| host.name.as_str()).collect::<Vec<_>>(), ["lab3", "lab4", "LAB9"]);
     }
 }

@@ -10,7 +10,7 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId,
-    fleet::troubles,
+    fleet::host_problems,
     host::{Contact, HostSummary, Trust},
     plan::{Check, Verdict},
 };
@@ -45,16 +45,16 @@ fn state(host: &HostSummary, checks: &[Check]) -> (Tone, String) {
         (_, Contact::Failed { reason, .. }) => (Tone::Bad, reason.clone()),
         (_, Contact::Never) => (Tone::Busy, "Not checked yet".into()),
         (_, Contact::Ok { .. }) if host.facts.is_none() => (Tone::Busy, "Gathering facts".into()),
-        (_, Contact::Ok { .. }) => verdict_words(checks),
+        (_, Contact::Ok { .. }) => worst_check_status(checks),
     }
 }
 
-fn verdict_words(checks: &[Check]) -> (Tone, String) {
+fn worst_check_status(checks: &[Check]) -> (Tone, String) {
     // Of several as bad the first: what runs on a host explains its ports.
     let worst = checks.iter().rev().max_by_key(|check| check.verdict);
     match worst {
         Some(check) if check.verdict != Verdict::Pass => {
-            (check.verdict.into(), format!("{}: {}", format::check_label(&check.name), check.answer))
+            (check.verdict.into(), format!("{}: {}", format::check_label(&check.name), check.message))
         }
         _ => (Tone::Ok, "Ready".into()),
     }
@@ -62,39 +62,39 @@ fn verdict_words(checks: &[Check]) -> (Tone, String) {
 
 /// A host with the verdict on it.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Judged {
+pub(super) struct EvaluatedHost {
     pub(super) host: HostSummary,
     pub(super) tone: Tone,
     pub(super) text: String,
     /// What is wrong, by the names that a filter knows.
-    pub(super) troubles: Vec<String>,
+    pub(super) failed_checks: Vec<String>,
 }
 
 /// All hosts, worst first, then by name as given.
-pub(super) fn judge(hosts: &[HostSummary]) -> Vec<Judged> {
-    let judge = |host: &HostSummary| {
+pub(super) fn evaluate(hosts: &[HostSummary]) -> Vec<EvaluatedHost> {
+    let evaluate_host = |host: &HostSummary| {
         let checks = host.checks();
         let (tone, text) = state(host, &checks);
-        Judged { host: host.clone(), tone, text, troubles: troubles(host, &checks) }
+        EvaluatedHost { host: host.clone(), tone, text, failed_checks: host_problems(host, &checks) }
     };
-    let mut judged: Vec<Judged> = hosts.iter().map(judge).collect();
-    crate::order::sort_by_key(&mut judged, |judged| std::cmp::Reverse(judged.tone));
-    judged
+    let mut evaluated: Vec<EvaluatedHost> = hosts.iter().map(evaluate_host).collect();
+    crate::sorting::sort_by_key(&mut evaluated, |evaluated| std::cmp::Reverse(evaluated.tone));
+    evaluated
 }
 
 /// Where ssh goes, and through which other host.
-fn target_of(host: &HostSummary, all: &[HostSummary]) -> String {
-    match host.jump.as_ref().and_then(|jump| all.iter().find(|other| other.id == *jump)) {
+fn target_of(host: &HostSummary, all_hosts: &[HostSummary]) -> String {
+    match host.jump.as_ref().and_then(|jump| all_hosts.iter().find(|other| other.id == *jump)) {
         None => host.target(),
         Some(jump) => format!("{} via {}", host.target(), jump.name),
     }
 }
 
 /// `clusters`: the names of those that the tab knows.
-pub(super) fn row(judged: &Judged, all: &[HostSummary], clusters: &[(ClusterId, String)]) -> Row {
-    let Judged { host, tone, text, .. } = judged;
+pub(super) fn row(evaluated: &EvaluatedHost, all_hosts: &[HostSummary], clusters: &[(ClusterId, String)]) -> Row {
+    let EvaluatedHost { host, tone, text, .. } = evaluated;
     let facts = host.facts.as_ref();
-    let carries = match (&host.operation, &host.cluster) {
+    let cluster_cell = match (&host.operation, &host.cluster) {
         (Some(operation), _) => Cell::Link { href: routes::operation(operation), text: "operation in progress".into() },
         (None, Some(cluster)) => {
             let name = clusters.iter().find(|(id, _)| id == cluster).map(|(_, name)| name.clone());
@@ -102,10 +102,10 @@ pub(super) fn row(judged: &Judged, all: &[HostSummary], clusters: &[(ClusterId, 
         }
         (None, None) => Cell::Empty,
     };
-    let name = Cell::Noted {
+    let name = Cell::AnnotatedLink {
         href: routes::host(&host.id),
         text: host.name.clone(),
-        note: target_of(host, all),
+        note: target_of(host, all_hosts),
         state: None,
         labels: host.labels.clone(),
     };
@@ -123,7 +123,7 @@ pub(super) fn row(judged: &Judged, all: &[HostSummary], clusters: &[(ClusterId, 
                 value: d.mean_micros.into(),
                 text: format::millis(d.mean_micros),
             }),
-            carries,
+            cluster_cell,
             facts.map_or(Cell::Empty, |f| Cell::Ago(f.taken_at)),
         ],
     }
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_speaks_against_a_key_is_said_in_short() {
+    fn untrusted_key_error_is_cut_to_its_first_sentence() {
         let mut host = sample::host(1);
         host.trust = Trust::Waiting { offered: vec![key()] };
         host.contact = Contact::Failed { at: Timestamp(0), reason: "It offers another key. They name SHA256:y".into() };
@@ -148,17 +148,20 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_key_weighs_more_than_one_that_waits() {
+    fn changed_key_sorts_before_an_unverified_key() {
         let mut hosts = vec![sample::host(1), sample::host(2), sample::host(3)];
         hosts[1].trust = Trust::Waiting { offered: vec![key()] };
         hosts[2].trust = Trust::Changed { pinned: vec![key()], offered: vec![key()] };
-        let judged = judge(&hosts);
-        assert_eq!(judged.iter().map(|j| j.host.name.as_str()).collect::<Vec<_>>(), ["lab3", "lab2", "lab1"]);
-        assert_eq!((&judged[0].troubles, &judged[2].troubles), (&vec!["key_changed".to_owned()], &Vec::new()));
+        let evaluated = evaluate(&hosts);
+        assert_eq!(evaluated.iter().map(|j| j.host.name.as_str()).collect::<Vec<_>>(), ["lab3", "lab2", "lab1"]);
+        assert_eq!(
+            (&evaluated[0].failed_checks, &evaluated[2].failed_checks),
+            (&vec!["key_changed".to_owned()], &Vec::new())
+        );
     }
 
     #[test]
-    fn a_host_behind_another_says_so() {
+    fn target_names_the_jump_host() {
         let mut hosts = vec![sample::host(1), sample::host(2)];
         hosts[1].jump = Some(hosts[0].id.clone());
         assert_eq!(target_of(&hosts[0], &hosts), hosts[0].target());
@@ -166,21 +169,21 @@ mod tests {
     }
 
     #[test]
-    fn the_first_of_the_worst_checks_is_said() {
+    fn reports_the_first_of_the_most_severe_checks() {
         let check = |name: &str, verdict| Check {
             name: name.into(),
             subject: String::new(),
             verdict,
-            answer: "x".into(),
+            message: "x".into(),
             advice: String::new(),
         };
         let checks =
             [check("clock", Verdict::Warn), check("etcd_running", Verdict::Fail), check("port_2379", Verdict::Fail)];
-        assert_eq!(verdict_words(&checks), (Verdict::Fail.into(), "etcd running: x".into()));
+        assert_eq!(worst_check_status(&checks), (Verdict::Fail.into(), "etcd running: x".into()));
     }
 
     #[test]
-    fn a_host_that_was_not_reached_says_why() {
+    fn unreachable_host_shows_the_reason() {
         let mut host = sample::host(1);
         host.trust = Trust::Waiting { offered: Vec::new() };
         assert_eq!(host_state(&host).0, Tone::Busy);

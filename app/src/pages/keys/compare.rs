@@ -1,30 +1,29 @@
 //! Two clusters side by side, or two revisions of one. Invariant: both sides stay at the revisions of the first answer until all
 //! was compared; what is counted is whole even where the list is cut; values are read one key at a time.
 
-mod found;
+mod results;
 
-use super::{new_key::KEY_HINT, take};
+use super::{new_key::KEY_HINT, restore_from_snapshot};
 use crate::{
     components::{
         badge::Tone,
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         empty::empty_state,
         field::{Field, Select},
-        key_difference::{Ask, asking, difference},
+        key_difference::{DiffLoader, diff_loader, key_difference_item},
         keyed::keyed,
         load::load,
-        opening::until_open,
         problem::ProblemBox,
+        snapshot_opener::open_and_wait,
         task::Task,
     },
-    data::{Boxed, Data, memo},
+    data::{Boxed, PageData, memo},
     format,
-    pages::{no_such, page_head, path_id},
+    pages::{not_found_error, page_head, path_id},
     routes, rpc,
     session::Session,
-    wizards::asked_prefix,
+    wizards::prefix_from_query,
 };
-use found::{Found, note, query};
 use leptos::{ev, prelude::*};
 use quorate_domain::{
     Action, ClusterId, Problem, SnapshotId,
@@ -32,20 +31,21 @@ use quorate_domain::{
     keys::{CompareQuery, CompareValueQuery, DifferenceKind, Key, KeyDifference},
     snapshots::OpenedSnapshot,
 };
+use results::{CompareResults, note, query};
 
 /// Differences that are in the page at first, and more of them with each press.
-const SHOWN: usize = 100;
+const PAGE_SIZE: usize = 100;
 
 /// Whose keys are compared with others.
 #[derive(Clone)]
-pub(super) enum Here {
+pub(super) enum CompareSource {
     /// A cluster: its id and name.
     Cluster(ClusterId, String),
     /// A snapshot that is open.
     Snapshot(OpenedSnapshot),
 }
 
-impl Here {
+impl CompareSource {
     fn id(&self) -> &ClusterId {
         match self {
             Self::Cluster(id, _) => id,
@@ -60,7 +60,7 @@ impl Here {
         }
     }
 
-    fn keys(&self) -> String {
+    fn keys_url(&self) -> String {
         match self {
             Self::Cluster(id, _) => routes::cluster_keys(id),
             Self::Snapshot(opened) => routes::snapshot_keys(&opened.snapshot),
@@ -71,22 +71,22 @@ impl Here {
 /// The page.
 #[component]
 pub(crate) fn CompareKeys() -> AnyView {
-    let prefix = asked_prefix();
-    let data = Data::keyed(path_id(), |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| no_such("cluster"))?;
+    let prefix = prefix_from_query();
+    let data = PageData::keyed(path_id(), |id| async move {
+        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
         let page = rpc::clusters::cluster(id).await?;
-        let all = rpc::clusters::fleet().await?;
-        Ok((page.view, all.into_iter().map(|view| (view.id, view.name)).collect::<Vec<_>>()))
+        let clusters = rpc::clusters::fleet().await?;
+        Ok((page.view, clusters.into_iter().map(|view| (view.id, view.name)).collect::<Vec<_>>()))
     });
     view! {
         {page_head("Compare keys", ().into_any())}
-        {load(data, move |(here, all)| {
-            let first = all.iter().find(|(id, _)| *id != here.id).map_or(&here.id, |(id, _)| id).to_string();
-            let others = all.into_iter().map(|(id, name)| {
-                let words = if id == here.id { format!("{name} (this cluster, at another revision)") } else { name };
-                (id.to_string(), words)
+        {load(data, move |(source, clusters)| {
+            let default_target = clusters.iter().find(|(id, _)| *id != source.id).map_or(&source.id, |(id, _)| id).to_string();
+            let others = clusters.into_iter().map(|(id, name)| {
+                let label = if id == source.id { format!("{name} (this cluster, at another revision)") } else { name };
+                (id.to_string(), label)
             });
-            Comparing::new(Here::Cluster(here.id.clone(), here.name), prefix, first, others.collect()).view()
+            CompareState::new(CompareSource::Cluster(source.id.clone(), source.name), prefix, default_target, others.collect()).view()
         })}
     }
     .boxed()
@@ -94,58 +94,63 @@ pub(crate) fn CompareKeys() -> AnyView {
 
 /// The page's state.
 #[derive(Clone, Copy)]
-pub(super) struct Comparing {
-    here: StoredValue<Here>,
+pub(super) struct CompareState {
+    source: StoredValue<CompareSource>,
     /// What can be chosen: a cluster or a snapshot by its id, and its words.
-    others: StoredValue<Vec<(String, String)>>,
-    there: RwSignal<String>,
+    targets: StoredValue<Vec<(String, String)>>,
+    target: RwSignal<String>,
     prefix: RwSignal<String>,
     revision: RwSignal<String>,
     other_revision: RwSignal<String>,
-    found: RwSignal<Option<Found>>,
+    results: RwSignal<Option<CompareResults>>,
     stopped: RwSignal<bool>,
-    shown: RwSignal<usize>,
-    write: bool,
+    visible_count: RwSignal<usize>,
+    can_write: bool,
     task: Task,
     /// Another snapshot is opened first.
     opening: Task,
-    told: RwSignal<Option<OpenedSnapshot>>,
+    opening_status: RwSignal<Option<OpenedSnapshot>>,
     /// Keys of the snapshot that are to be brought to a cluster.
-    taking: RwSignal<Option<(Key, bool)>>,
+    restoring: RwSignal<Option<(Key, bool)>>,
 }
 
-impl Comparing {
+impl CompareState {
     /// Nothing is asked yet; `there` is chosen of `others` at first.
-    pub(super) fn new(here: Here, prefix: RwSignal<String>, there: String, others: Vec<(String, String)>) -> Self {
+    pub(super) fn new(
+        source: CompareSource,
+        prefix: RwSignal<String>,
+        target: String,
+        targets: Vec<(String, String)>,
+    ) -> Self {
         Self {
-            here: StoredValue::new(here),
-            others: StoredValue::new(others),
-            there: RwSignal::new(there),
+            source: StoredValue::new(source),
+            targets: StoredValue::new(targets),
+            target: RwSignal::new(target),
             prefix,
             revision: RwSignal::new(String::new()),
             other_revision: RwSignal::new(String::new()),
-            found: RwSignal::new(None),
+            results: RwSignal::new(None),
             stopped: RwSignal::new(false),
-            shown: RwSignal::new(SHOWN),
-            write: Session::get().rights().is_some_and(|rights| allows(rights.most(), Action::WriteKeys)),
+            visible_count: RwSignal::new(PAGE_SIZE),
+            can_write: Session::get().rights().is_some_and(|rights| allows(rights.highest_role(), Action::WriteKeys)),
             task: Task::new(),
             opening: Task::new(),
-            told: RwSignal::new(None),
-            taking: RwSignal::new(None),
+            opening_status: RwSignal::new(None),
+            restoring: RwSignal::new(None),
         }
     }
 
     fn id(self) -> ClusterId {
-        self.here.with_value(|here| here.id().clone())
+        self.source.with_value(|source| source.id().clone())
     }
 
     fn start(self) {
-        let there = self.there.get_untracked();
-        let Ok(snapshot) = there.parse::<SnapshotId>() else { return self.compare(&there) };
+        let target = self.target.get_untracked();
+        let Ok(snapshot) = target.parse::<SnapshotId>() else { return self.compare(&target) };
         self.opening.run(move || {
             let snapshot = snapshot.clone();
             async move {
-                if let Some(opened) = until_open(snapshot, self.told).await? {
+                if let Some(opened) = open_and_wait(snapshot, self.opening_status).await? {
                     self.compare(opened.id.as_str());
                 }
                 Ok(())
@@ -153,33 +158,34 @@ impl Comparing {
         });
     }
 
-    fn compare(self, there: &str) {
+    fn compare(self, target: &str) {
         let revisions = (self.revision.get_untracked(), self.other_revision.get_untracked());
-        match query(&self.id(), there, &self.prefix.read_untracked(), (&revisions.0, &revisions.1)) {
+        match query(&self.id(), target, &self.prefix.read_untracked(), (&revisions.0, &revisions.1)) {
             Ok(query) => {
-                self.found.set(Some(Found { query, ..Found::default() }));
-                self.shown.set(SHOWN);
-                self.go_on();
+                self.results.set(Some(CompareResults { query, ..CompareResults::default() }));
+                self.visible_count.set(PAGE_SIZE);
+                self.resume();
             }
             Err(fields) => self.task.problem.set(Some(Problem::invalid(fields))),
         }
     }
 
     /// Compares on from where it is, until all is done or somebody stops it.
-    fn go_on(self) {
+    fn resume(self) {
         self.stopped.set(false);
         self.task.run(move || async move {
             // The page may be gone at any answer.
-            while let Some(Some(query)) = self.found.try_with_untracked(|found| found.as_ref().map(|f| f.query.clone()))
+            while let Some(Some(query)) =
+                self.results.try_with_untracked(|results| results.as_ref().map(|f| f.query.clone()))
             {
                 let page = rpc::keys::compare_keys(self.id(), query).await?;
-                let more = page.next.is_some();
-                let _ = self.found.try_update(|found| {
-                    if let Some(found) = found {
-                        found.take(page);
+                let has_more = page.next.is_some();
+                let _ = self.results.try_update(|results| {
+                    if let Some(results) = results {
+                        results.add_page(page);
                     }
                 });
-                if !more || self.stopped.try_get_untracked() != Some(false) {
+                if !has_more || self.stopped.try_get_untracked() != Some(false) {
                     break;
                 }
             }
@@ -189,37 +195,37 @@ impl Comparing {
 
     /// The form, and what was found.
     pub(super) fn view(self) -> AnyView {
-        let t = self.task;
-        let options = self.others.get_value();
-        let (name, keys) = self.here.with_value(|here| (here.name().to_owned(), here.keys()));
+        let task = self.task;
+        let options = self.targets.get_value();
+        let (name, keys) = self.source.with_value(|source| (source.name().to_owned(), source.keys_url()));
         let submit = move |event: ev::SubmitEvent| {
             event.prevent_default();
             self.start();
         };
-        let result = memo(move || self.found.with(Option::is_some));
+        let result = memo(move || self.results.with(Option::is_some));
         let result = move || result.get().then(|| self.result());
-        let busy = Signal::derive(move || t.busy.get() || self.opening.busy.get());
+        let busy = Signal::derive(move || task.busy.get() || self.opening.busy.get());
         let opening = move || self.opening.busy.get().then_some("Opening the other snapshot…");
-        let snapshot = self.here.with_value(|here| match here {
-            Here::Snapshot(opened) => Some(take::dialog(self.taking, opened.clone())),
-            Here::Cluster(..) => None,
+        let snapshot = self.source.with_value(|source| match source {
+            CompareSource::Snapshot(opened) => Some(restore_from_snapshot::dialog(self.restoring, opened.clone())),
+            CompareSource::Cluster(..) => None,
         });
         view! {
             <form class="form wizard" on:submit=submit>
                 <section class="panel" aria-label="Comparison settings">
                     <h2>"Compare the keys of "<bdi>{name}</bdi></h2>
-                    <Field label="Prefix (empty for all keys)" name="prefix" value=self.prefix mono=true hint=KEY_HINT error=t.field("prefix")/>
-                    <Select label="Compare with" name="other" value=self.there options=options/>
+                    <Field label="Prefix (empty for all keys)" name="prefix" value=self.prefix mono=true hint=KEY_HINT error=task.field_error("prefix")/>
+                    <Select label="Compare with" name="other" value=self.target options=options/>
                     <div class="form-grid">
-                        <Field label="Source revision (empty for latest)" name="revision" value=self.revision error=t.field("revision")/>
-                        <Field label="Target revision (empty for latest)" name="other_revision" value=self.other_revision error=t.field("other_revision")/>
+                        <Field label="Source revision (empty for latest)" name="revision" value=self.revision error=task.field_error("revision")/>
+                        <Field label="Target revision (empty for latest)" name="other_revision" value=self.other_revision error=task.field_error("other_revision")/>
                     </div>
-                    <ProblemBox problem=t.general()/>
+                    <ProblemBox problem=task.general_error()/>
                     <ProblemBox problem=self.opening.problem/>
                     <p class="muted" role="status">{move || opening()}</p>
                     <div class="form-actions">
-                        <Button label="Compare" look=Look::Primary submit=true busy=busy/>
-                        <a class=Look::Plain.class() href=keys>"Back to keys"</a>
+                        <Button label="Compare" variant=ButtonVariant::Primary submit=true busy=busy/>
+                        <a class=ButtonVariant::Plain.class() href=keys>"Back to keys"</a>
                     </div>
                 </section>
             </form>
@@ -230,15 +236,22 @@ impl Comparing {
     }
 
     fn result(self) -> AnyView {
-        let words = memo(move || self.found.with(|found| found.as_ref().map(Found::words)));
-        let at = memo(move || {
-            self.found.with(|found| found.as_ref().filter(|found| found.compared() > 0 || found.whole).map(Found::at))
+        let summary = memo(move || self.results.with(|results| results.as_ref().map(CompareResults::summary)));
+        let revisions = memo(move || {
+            self.results.with(|results| {
+                results
+                    .as_ref()
+                    .filter(|results| results.compared() > 0 || results.is_complete)
+                    .map(CompareResults::revisions_text)
+            })
         });
-        let same = memo(move || {
-            self.found.with(|found| found.as_ref().is_some_and(|found| found.whole && found.differences() == 0))
+        let no_differences = memo(move || {
+            self.results.with(|results| {
+                results.as_ref().is_some_and(|results| results.is_complete && results.differences() == 0)
+            })
         });
-        let same = move || {
-            same.get().then(|| {
+        let no_differences = move || {
+            no_differences.get().then(|| {
                 empty_state(
                     "No differences",
                     "All keys that you can read have the same value on both sides.",
@@ -247,9 +260,10 @@ impl Comparing {
             })
         };
         let stop = Callback::new(move |()| self.stopped.set(true));
-        let go_on = Callback::new(move |()| self.go_on());
-        let rest = memo(move || self.found.with(|found| found.as_ref().is_some_and(|found| !found.whole)));
-        let running = move || match (self.task.busy.get(), rest.get()) {
+        let resume = Callback::new(move |()| self.resume());
+        let is_incomplete =
+            memo(move || self.results.with(|results| results.as_ref().is_some_and(|results| !results.is_complete)));
+        let running = move || match (self.task.busy.get(), is_incomplete.get()) {
             (true, _) => view! {
                 <progress aria-label="Comparing"></progress>
                 <Button label="Stop" on_press=stop/>
@@ -257,20 +271,20 @@ impl Comparing {
             .into_any(),
             (false, true) => view! {
                 <p class="muted">"The comparison is incomplete."</p>
-                <Button label="Continue" on_press=go_on/>
+                <Button label="Continue" on_press=resume/>
             }
             .into_any(),
             (false, false) => ().into_any(),
         };
-        let copies = move || (!self.task.busy.get()).then(|| self.copies());
+        let copy_links = move || (!self.task.busy.get()).then(|| self.copy_links());
         view! {
             <section class="panel" aria-label="Differences">
                 <h2>"Differences"</h2>
-                <p role="status">{move || words.get()}</p>
-                <p class="muted">{move || at.get()}</p>
+                <p role="status">{move || summary.get()}</p>
+                <p class="muted">{move || revisions.get()}</p>
                 <div class="compare-run">{move || running()}</div>
-                {move || same()}
-                {move || copies()}
+                {move || no_differences()}
+                {move || copy_links()}
                 {self.list()}
             </section>
         }
@@ -279,90 +293,96 @@ impl Comparing {
 
     fn list(self) -> AnyView {
         let items = move || {
-            self.found.with(|found| {
-                found
-                    .as_ref()
-                    .map_or_else(Vec::new, |found| found.list.iter().take(self.shown.get()).cloned().collect())
+            self.results.with(|results| {
+                results.as_ref().map_or_else(Vec::new, |results| {
+                    results.list.iter().take(self.visible_count.get()).cloned().collect()
+                })
             })
         };
         let hidden = memo(move || {
-            self.found.with(|found| {
-                found.as_ref().map_or((0, 0), |found| {
-                    let listed = found.list.len() as u64;
-                    (listed.saturating_sub(self.shown.get() as u64), found.differences() - listed)
+            self.results.with(|results| {
+                results.as_ref().map_or((0, 0), |results| {
+                    let listed = results.list.len() as u64;
+                    (listed.saturating_sub(self.visible_count.get() as u64), results.differences() - listed)
                 })
             })
         });
-        let more = Callback::new(move |()| self.shown.update(|shown| *shown += SHOWN));
+        let more = Callback::new(move |()| self.visible_count.update(|shown| *shown += PAGE_SIZE));
         let more = move || {
             let (hidden, _) = hidden.get();
             (hidden > 0).then(|| {
                 let label = format!("Show more ({} left)", format::count(hidden));
-                view! { <Button label=label look=Look::Bare on_press=more/> }
+                view! { <Button label=label variant=ButtonVariant::Bare on_press=more/> }
             })
         };
-        let cut = move || {
-            let (_, cut) = hidden.get();
-            (cut > 0).then(|| {
-                format!("Differences not listed: {}. Compare a narrower prefix to see them.", format::count(cut))
+        let truncation_note = move || {
+            let (_, truncation_note) = hidden.get();
+            (truncation_note > 0).then(|| {
+                format!(
+                    "Differences not listed: {}. Compare a narrower prefix to see them.",
+                    format::count(truncation_note)
+                )
             })
         };
         view! {
             <ul class="differences">
-                {keyed(items, |found: &KeyDifference| found.key.to_string(), move |found| self.line(found))}
+                {keyed(items, |key_difference: &KeyDifference| key_difference.key.to_string(), move |key_difference| self.difference_row(key_difference))}
             </ul>
             {move || more()}
-            <p class="muted">{move || cut()}</p>
+            <p class="muted">{move || truncation_note()}</p>
         }
         .into_any()
     }
 
-    fn line(self, found: &KeyDifference) -> AnyView {
-        let query = self.found.with_untracked(|found| found.as_ref().map(|f| f.query.clone())).unwrap_or_default();
-        let key = Key([query.prefix.as_bytes(), found.key.as_bytes()].concat());
-        let (tone, words) = match found.kind {
+    fn difference_row(self, key_difference: &KeyDifference) -> AnyView {
+        let query =
+            self.results.with_untracked(|results| results.as_ref().map(|f| f.query.clone())).unwrap_or_default();
+        let key = Key([query.prefix.as_bytes(), key_difference.key.as_bytes()].concat());
+        let (tone, label) = match key_difference.kind {
             DifferenceKind::OnlyHere => (Tone::Info, "only in source"),
             DifferenceKind::OnlyThere => (Tone::Quiet, "only in target"),
             DifferenceKind::Differs => (Tone::Info, "different"),
         };
-        difference(&key, (tone, words), note(found), Some(self.ask(query)))
+        key_difference_item(&key, (tone, label), note(key_difference), Some(self.value_loader(query)))
     }
 
     /// The values of one key, as they were at the revisions that were compared.
-    fn ask(self, query: CompareQuery) -> Ask {
+    fn value_loader(self, query: CompareQuery) -> DiffLoader {
         let CompareQuery { revision, other, other_revision, .. } = query;
-        asking(move |key| {
+        diff_loader(move |key| {
             let query = CompareValueQuery { key, revision, other: other.clone(), other_key: None, other_revision };
             rpc::keys::compare_values(self.id(), query)
         })
     }
 
     /// Where keys can be copied or restored once it is known how they differ.
-    fn copies(self) -> AnyView {
-        let found = self.found.get_untracked().filter(|found| found.differences() > 0);
-        let other = found.and_then(|found| Some((found.query.other?, found.query.prefix)));
-        let Some((other, prefix)) = other.filter(|_| self.write) else {
+    fn copy_links(self) -> AnyView {
+        let results = self.results.get_untracked().filter(|results| results.differences() > 0);
+        let other = results.and_then(|results| Some((results.query.other?, results.query.prefix)));
+        let Some((other, prefix)) = other.filter(|_| self.can_write) else {
             return ().into_any();
         };
-        let known = |id: &ClusterId| {
-            self.others
-                .with_value(|all| all.iter().find(|(known, _)| known == id.as_str()).map(|(_, name)| name.clone()))
+        let name_of = |id: &ClusterId| {
+            self.targets.with_value(|targets| {
+                targets.iter().find(|(target_id, _)| target_id == id.as_str()).map(|(_, name)| name.clone())
+            })
         };
         // Another snapshot is none of the others by this id, and takes nothing in.
-        let Some(there) = known(&other) else { return ().into_any() };
-        let (here, name) = match self.here.get_value() {
-            Here::Cluster(id, name) => (id, name),
-            Here::Snapshot(_) => {
-                let take = Callback::new(move |()| self.taking.set(Some((prefix.clone(), false))));
-                return view! { <div class="form-actions"><Button label="Restore these keys to a cluster…" on_press=take/></div> }
+        let Some(target) = name_of(&other) else { return ().into_any() };
+        let (source, name) = match self.source.get_value() {
+            CompareSource::Cluster(id, name) => (id, name),
+            CompareSource::Snapshot(_) => {
+                let restore = Callback::new(move |()| self.restoring.set(Some((prefix.clone(), false))));
+                return view! { <div class="form-actions"><Button label="Restore these keys to a cluster…" on_press=restore/></div> }
                     .into_any();
             }
         };
-        let link = |(from, of): (&ClusterId, &str), (to, into): (&ClusterId, &str)| {
-            let words = format!("Copy from {of} to {into}…");
-            view! { <a class=Look::Plain.class() href=routes::copy_keys_to(from, to, &prefix)>{words}</a> }.boxed()
+        let link = |(from, from_name): (&ClusterId, &str), (to, to_name): (&ClusterId, &str)| {
+            let label = format!("Copy from {from_name} to {to_name}…");
+            view! { <a class=ButtonVariant::Plain.class() href=routes::copy_keys_to(from, to, &prefix)>{label}</a> }
+                .boxed()
         };
-        let (here, there) = ((&here, name.as_str()), (&other, there.as_str()));
-        view! { <div class="form-actions">{link(here, there)}{link(there, here)}</div> }.boxed()
+        let (source, target) = ((&source, name.as_str()), (&other, target.as_str()));
+        view! { <div class="form-actions">{link(source, target)}{link(target, source)}</div> }.boxed()
     }
 }

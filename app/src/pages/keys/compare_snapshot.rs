@@ -1,12 +1,12 @@
 //! A snapshot side by side with a cluster or with another snapshot: it is opened first, and then compared like a cluster.
 
-use super::compare::{Comparing, Here};
+use super::compare::{CompareSource, CompareState};
 use crate::{
-    components::{load::load, opening::Opening},
-    data::{Boxed, Data},
-    pages::{no_such, page_head, path_id},
+    components::{load::load, snapshot_opener::SnapshotOpener},
+    data::{Boxed, PageData},
+    pages::{not_found_error, page_head, path_id},
     rpc,
-    wizards::asked_prefix,
+    wizards::prefix_from_query,
 };
 use leptos::prelude::*;
 use quorate_domain::{
@@ -17,9 +17,9 @@ use quorate_domain::{
 /// The page.
 #[component]
 pub(crate) fn CompareSnapshot() -> AnyView {
-    let prefix = asked_prefix();
-    let data = Data::keyed(path_id(), |id| async move {
-        let id: SnapshotId = id.parse().map_err(|_| no_such("snapshot"))?;
+    let prefix = prefix_from_query();
+    let data = PageData::keyed(path_id(), |id| async move {
+        let id: SnapshotId = id.parse().map_err(|_| not_found_error("snapshot"))?;
         let snapshot = rpc::snapshots::snapshot(id).await?;
         let clusters = rpc::clusters::fleet().await?.into_iter().map(|view| (view.id, view.name)).collect::<Vec<_>>();
         let others = rpc::snapshots::list_snapshots(snapshot.cluster.clone(), Some(SnapshotState::Good), None).await?;
@@ -33,27 +33,27 @@ pub(crate) fn CompareSnapshot() -> AnyView {
 }
 
 /// The live cluster it is of, then other clusters, then other snapshots, newest first.
-fn choices(of: &Snapshot, clusters: Vec<(ClusterId, String)>, snapshots: &[Snapshot]) -> Vec<(String, String)> {
-    let (own, rest): (Vec<_>, Vec<_>) = clusters.into_iter().partition(|(id, _)| Some(id) == of.cluster.as_ref());
+fn choices(source: &Snapshot, clusters: Vec<(ClusterId, String)>, snapshots: &[Snapshot]) -> Vec<(String, String)> {
+    let (own, rest): (Vec<_>, Vec<_>) = clusters.into_iter().partition(|(id, _)| Some(id) == source.cluster.as_ref());
     let own = own.into_iter().map(|(id, name)| (id.to_string(), format!("{name} (live)")));
     let rest = rest.into_iter().map(|(id, name)| (id.to_string(), name));
-    let snapshots = snapshots.iter().filter(|snapshot| snapshot.is_good() && snapshot.id != of.id);
+    let snapshots = snapshots.iter().filter(|snapshot| snapshot.is_good() && snapshot.id != source.id);
     let snapshots = snapshots.map(|snapshot| (snapshot.id.to_string(), snapshot.name.clone()));
     own.chain(rest).chain(snapshots).collect()
 }
 
 fn page(snapshot: &Snapshot, prefix: RwSignal<String>, choices: Vec<(String, String)>) -> AnyView {
-    let (opening, shown) = (Opening::new(snapshot.id.clone()), RwSignal::new(None::<OpenedSnapshot>));
-    let then = Callback::new(move |opened: OpenedSnapshot| {
-        opening.keep(opened.clone(), Callback::new(move |()| _ = shown.try_set(None)));
-        let _ = shown.try_set(Some(opened));
+    let (opening, opened_snapshot) = (SnapshotOpener::new(snapshot.id.clone()), RwSignal::new(None::<OpenedSnapshot>));
+    let on_opened = Callback::new(move |opened: OpenedSnapshot| {
+        opening.keep_alive(opened.clone(), Callback::new(move |()| _ = opened_snapshot.try_set(None)));
+        let _ = opened_snapshot.try_set(Some(opened));
     });
-    opening.begin(then);
-    let content = move || match shown.get() {
-        None => opening.view(then),
+    opening.open_on_mount(on_opened);
+    let content = move || match opened_snapshot.get() {
+        None => opening.view(on_opened),
         Some(opened) => {
-            let first = choices.first().map(|(id, _)| id.clone()).unwrap_or_default();
-            Comparing::new(Here::Snapshot(opened), prefix, first, choices.clone()).view()
+            let default_target = choices.first().map(|(id, _)| id.clone()).unwrap_or_default();
+            CompareState::new(CompareSource::Snapshot(opened), prefix, default_target, choices.clone()).view()
         }
     };
     view! { {move || content()} }.into_any()
@@ -65,17 +65,17 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn the_live_cluster_comes_first_and_what_cannot_be_opened_not_at_all() {
-        let of = sample::snapshot();
+    fn targets_start_with_the_live_cluster_and_omit_failed_snapshots() {
+        let source = sample::snapshot();
         let id = |n| SnapshotId::from_random([n; 10]);
-        let good = Snapshot { id: id(7), name: "older.db".into(), ..of.clone() };
-        let failed = Snapshot { id: id(8), state: SnapshotState::Failed, ..of.clone() };
+        let good = Snapshot { id: id(7), name: "older.db".into(), ..source.clone() };
+        let failed = Snapshot { id: id(8), state: SnapshotState::Failed, ..source.clone() };
         let clusters = vec![
             (ClusterId::from_random([9; 10]), "other".to_owned()),
             (ClusterId::from_random([1; 10]), "demo".to_owned()),
         ];
-        let all = choices(&of, clusters, &[of.clone(), good, failed]);
-        let words: Vec<&str> = all.iter().map(|(_, words)| words.as_str()).collect();
-        assert_eq!(words, ["demo (live)", "other", "older.db"]);
+        let targets = choices(&source, clusters, &[source.clone(), good, failed]);
+        let labels: Vec<&str> = targets.iter().map(|(_, labels)| labels.as_str()).collect();
+        assert_eq!(labels, ["demo (live)", "other", "older.db"]);
     }
 }

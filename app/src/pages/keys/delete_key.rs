@@ -1,43 +1,43 @@
 //! The question before a key is deleted. Invariant: it goes only if it is still as it was seen; what was in it is kept, and the page offers to
 //! put it back.
 
-use super::detail::{Opened, too_late};
+use super::detail::{SelectedKey, conflict_error};
 use crate::{
-    components::{sure::Sure, task::Task},
+    components::{confirm::ConfirmDialog, task::Task},
     rpc,
 };
 use leptos::prelude::*;
 use quorate_domain::keys::{DeleteKey, EditOutcome};
 
 /// The dialog.
-pub(super) fn dialog(opened: Opened, open: RwSignal<bool>, task: Task) -> AnyView {
+pub(super) fn dialog(selected: SelectedKey, open: RwSignal<bool>, task: Task) -> AnyView {
     let delete = Callback::new(move |()| {
-        let delete = DeleteKey { key: opened.name(), seen: opened.seen() };
+        let delete = DeleteKey { key: selected.name(), expected_revision: selected.expected_revision() };
         task.run(move || {
             let delete = delete.clone();
             async move {
-                let answer = rpc::keys::delete_key(opened.browser.cluster(), delete.clone()).await?;
+                let response = rpc::keys::delete_key(selected.browser.cluster(), delete.clone()).await?;
                 let _ = open.try_set(false);
-                match answer.outcome {
+                match response.outcome {
                     EditOutcome::Done => {
-                        if opened.is_shown() {
-                            opened.browser.go(None);
+                        if selected.is_shown() {
+                            selected.browser.force_select(None);
                         }
-                        opened.done(&delete.key, format!("Deleted {}.", delete.key), &answer);
+                        selected.on_edited(&delete.key, format!("Deleted {}.", delete.key), &response);
                         Ok(())
                     }
-                    EditOutcome::Lost => {
-                        opened.browser.changed(&delete.key);
-                        Err(too_late("it was not deleted", "Review the current value before you delete the key."))
+                    EditOutcome::Conflict => {
+                        selected.browser.on_key_changed(&delete.key);
+                        Err(conflict_error("it was not deleted", "Review the current value before you delete the key."))
                     }
                 }
             }
         });
     });
     view! {
-        <Sure open=open title="Delete this key?" yes="Delete" task=task on_yes=delete>
+        <ConfirmDialog open=open title="Delete this key?" confirm_label="Delete" task=task on_confirm=delete>
             <p>"The console keeps the value for a limited time so that you can undo the deletion."</p>
-        </Sure>
+        </ConfirmDialog>
     }
     .into_any()
 }

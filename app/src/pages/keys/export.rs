@@ -2,12 +2,12 @@
 //! file itself comes from `/transfers`, streamed, and never goes through this page.
 
 use super::{
-    browser::Browser,
-    new_key::{KEY_HINT, typed_prefix},
+    browser::KeyBrowser,
+    new_key::{KEY_HINT, parse_prefix},
 };
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         dialog::Dialog,
         field::{CheckBox, Field, Select},
     },
@@ -17,7 +17,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action,
-    keys::{FILE_MAX, Key},
+    keys::{Key, MAX_FILE_BYTES},
 };
 
 /// The formats: as in requests, as offered, and what each is for.
@@ -37,17 +37,17 @@ const FORMATS: [(&str, &str, &str); 4] = [
 ];
 
 /// The dialog.
-pub(super) fn dialog(browser: Browser, open: RwSignal<bool>) -> AnyView {
+pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Export keys">{move || form(browser, open)}</Dialog> }.boxed()
 }
 
 /// What a format is for.
-fn purpose(format: &str) -> &'static str {
-    FORMATS.iter().find(|(name, ..)| *name == format).map_or("", |(_, _, purpose)| purpose)
+fn format_description(format: &str) -> &'static str {
+    FORMATS.iter().find(|(name, ..)| *name == format).map_or("", |(_, _, description)| description)
 }
 
 /// A revision, or none where nothing was typed.
-pub(super) fn typed_revision(text: &str) -> Result<Option<u64>, String> {
+pub(super) fn parse_revision(text: &str) -> Result<Option<u64>, String> {
     let digits: String = text.chars().filter(|c| !c.is_whitespace()).collect();
     if digits.is_empty() {
         return Ok(None);
@@ -56,28 +56,29 @@ pub(super) fn typed_revision(text: &str) -> Result<Option<u64>, String> {
     number.map(Some).ok_or_else(|| "Enter a revision number, or leave empty for the latest revision".to_owned())
 }
 
-fn form(browser: Browser, open: RwSignal<bool>) -> AnyView {
-    let prefix = RwSignal::new(untrack(move || browser.here()).to_string());
+fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
+    let prefix = RwSignal::new(untrack(move || browser.current_folder()).to_string());
     let (format, revision) = (RwSignal::new("ndjson".to_owned()), RwSignal::new(String::new()));
     let reveal = RwSignal::new(false);
-    let typed = memo(move || {
-        let typed = typed_prefix("prefix", &prefix.read());
-        let checked = typed.and_then(|key| browser.rights.check(Action::ReadValues, &key, "prefix").map(|()| key));
+    let parsed_prefix = memo(move || {
+        let parsed_prefix = parse_prefix("prefix", &prefix.read());
+        let checked =
+            parsed_prefix.and_then(|key| browser.permissions.check(Action::ReadValues, &key, "prefix").map(|()| key));
         checked.map_err(|problem| problem.title)
     });
-    let at = memo(move || typed_revision(&revision.read()));
-    let link = move || match (typed.get(), at.get()) {
-        (Ok(prefix), Ok(at)) => {
-            Some(routes::export_file(&browser.cluster(), &prefix, &format.read(), at, reveal.get()))
+    let parsed_revision = memo(move || parse_revision(&revision.read()));
+    let link = move || match (parsed_prefix.get(), parsed_revision.get()) {
+        (Ok(prefix), Ok(parsed_revision)) => {
+            Some(routes::export_file(&browser.cluster(), &prefix, &format.read(), parsed_revision, reveal.get()))
         }
         _ => None,
     };
     let download = move || match link() {
-        Some(link) => view! { <a class=Look::Primary.class() href=link download="">"Download"</a> }.into_any(),
-        None => view! { <Button label="Download" look=Look::Primary disabled=true/> }.into_any(),
+        Some(link) => view! { <a class=ButtonVariant::Primary.class() href=link download="">"Download"</a> }.into_any(),
+        None => view! { <Button label="Download" variant=ButtonVariant::Primary disabled=true/> }.into_any(),
     };
-    let about = move || purpose(&format.read());
-    let options = FORMATS.map(|(value, words, _)| (value.to_owned(), words.to_owned())).to_vec();
+    let description = move || format_description(&format.read());
+    let options = FORMATS.map(|(value, label, _)| (value.to_owned(), label.to_owned())).to_vec();
     let close = Callback::new(move |()| open.set(false));
     view! {
         <div class="form">
@@ -87,20 +88,20 @@ fn form(browser: Browser, open: RwSignal<bool>) -> AnyView {
                 value=prefix
                 mono=true
                 hint=KEY_HINT
-                error=Signal::derive(move || typed.with(error_of::<Key>))
+                error=Signal::derive(move || parsed_prefix.with(error_of::<Key>))
             />
             <Select label="Format" name="export_format" value=format options=options/>
-            <p class="muted" role="status">{move || about()}</p>
-            <p class="muted">{format!("Track or cancel the download in your browser. Files up to {} can be imported.", format::bytes(FILE_MAX))}</p>
+            <p class="muted" role="status">{move || description()}</p>
+            <p class="muted">{format!("Track or cancel the download in your browser. Files up to {} can be imported.", format::bytes(MAX_FILE_BYTES))}</p>
             <Field
                 label="Revision (optional)"
                 name="export_revision"
                 value=revision
                 hint="All keys are exported at this revision, which must not be compacted. Leave empty for the latest."
-                error=Signal::derive(move || at.with(error_of::<Option<u64>>))
+                error=Signal::derive(move || parsed_revision.with(error_of::<Option<u64>>))
             />
             <CheckBox label="Include masked keys" name="export_reveal" value=reveal/>
-            <p class="muted" role="status">{move || masked_words(reveal.get())}</p>
+            <p class="muted" role="status">{move || masked_keys_note(reveal.get())}</p>
             <div class="form-actions">
                 {move || download()}
                 <Button label="Close" on_press=close/>
@@ -110,12 +111,12 @@ fn form(browser: Browser, open: RwSignal<bool>) -> AnyView {
     .boxed()
 }
 
-fn error_of<T>(typed: &Result<T, String>) -> Option<String> {
-    typed.as_ref().err().cloned()
+fn error_of<T>(result: &Result<T, String>) -> Option<String> {
+    result.as_ref().err().cloned()
 }
 
 /// What becomes of masked keys.
-fn masked_words(reveal: bool) -> &'static str {
+fn masked_keys_note(reveal: bool) -> &'static str {
     if reveal {
         "Masked keys are exported with their values. This is recorded in the audit log."
     } else {
@@ -126,21 +127,21 @@ fn masked_words(reveal: bool) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::keys::DOCUMENT_MAX;
+    use quorate_domain::keys::MAX_DOCUMENT_BYTES;
 
     #[test]
-    fn a_revision_is_a_number_or_now() {
-        assert_eq!(typed_revision("  "), Ok(None));
-        assert_eq!(typed_revision("19\u{202f}204"), Ok(Some(19_204)));
-        for wrong in ["0", "-1", "yesterday", "99999999999999999999"] {
-            assert!(typed_revision(wrong).is_err(), "{wrong}");
+    fn parses_a_revision_or_blank_for_latest() {
+        assert_eq!(parse_revision("  "), Ok(None));
+        assert_eq!(parse_revision("19\u{202f}204"), Ok(Some(19_204)));
+        for invalid in ["0", "-1", "yesterday", "99999999999999999999"] {
+            assert!(parse_revision(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn each_format_says_what_it_is_for_and_each_choice_what_it_leaves_out() {
-        assert!(FORMATS.iter().all(|(name, ..)| !purpose(name).is_empty()));
-        assert!(purpose("yaml").contains(&format::bytes(DOCUMENT_MAX)));
-        assert!(masked_words(false).contains("excluded") && masked_words(true).contains("audit log"));
+    fn describes_each_format_and_the_masked_keys_option() {
+        assert!(FORMATS.iter().all(|(name, ..)| !format_description(name).is_empty()));
+        assert!(format_description("yaml").contains(&format::bytes(MAX_DOCUMENT_BYTES)));
+        assert!(masked_keys_note(false).contains("excluded") && masked_keys_note(true).contains("audit log"));
     }
 }

@@ -1,7 +1,7 @@
 //! What is known of the chosen key besides its value: its name, its numbers, what is packed in it. Invariant: a line of words, whoever
 //! reads it.
 
-use super::detail::Opened;
+use super::detail::SelectedKey;
 use crate::{
     components::{
         badge::{Tone, badge},
@@ -13,16 +13,16 @@ use crate::{
     format,
 };
 use leptos::prelude::*;
-use quorate_domain::keys::{Form, Key, KeyMeta, ValueView};
+use quorate_domain::keys::{Key, KeyMeta, ValueFormat, ValueView};
 
 /// The key's name, to be copied.
 pub(super) fn title(key: Key) -> AnyView {
     let toasts = Toasts::get();
-    let shown = key.to_string();
-    let copied = shown.clone();
+    let name = key.to_string();
+    let copied = name.clone();
     view! {
         <div class="key-title">
-            <h2><bdi><code>{shown}</code></bdi></h2>
+            <h2><bdi><code>{name}</code></bdi></h2>
             <button type="button" class="button button-bare" on:click=move |_| copy_text(copied.clone(), toasts, "Key")>
                 {Icon::Copy.view()}
                 <span>"Copy"</span>
@@ -34,45 +34,45 @@ pub(super) fn title(key: Key) -> AnyView {
 }
 
 /// `mod rev 19 201 · create 12 · version 88 · 1.2 KiB · lease 694d… 27 s`.
-pub(super) fn facts(opened: Opened) -> AnyView {
-    let words = memo(move || opened.meta().map(|meta| meta_words(&meta, opened.ttl())));
+pub(super) fn facts(selected: SelectedKey) -> AnyView {
+    let text = memo(move || selected.meta().map(|meta| meta_text(&meta, selected.ttl())));
     let badges = memo(move || {
-        let editing = opened.draft.with(Option::is_some);
-        opened.view.with(|view| view.as_ref().map(|v| (gzip_words(v, editing), kubernetes_words(v))))
+        let editing = selected.draft.with(Option::is_some);
+        selected.view.with(|view| view.as_ref().map(|v| (gzip_label(v, editing), kubernetes_label(v))))
     });
     let badges = move || {
         let (gzip, object) = badges.get()?;
-        let gzip = gzip.map(|words| badge(Tone::Info, words.into()));
+        let gzip = gzip.map(|text| badge(Tone::Info, text.into()));
         let object = object.map(|object| badge(Tone::Info, object));
         Some(view! { <p class="key-badges">{gzip}{object}</p> }.boxed())
     };
     view! {
-        <p class="key-facts muted">{move || words.get()}</p>
+        <p class="key-facts muted">{move || text.get()}</p>
         {move || badges()}
     }
     .boxed()
 }
 
 /// What is known of a key, in one line.
-fn meta_words(meta: &KeyMeta, ttl: Option<i64>) -> String {
-    let mut words = vec![
+fn meta_text(meta: &KeyMeta, ttl: Option<i64>) -> String {
+    let mut parts = vec![
         format!("mod rev {}", format::count(meta.mod_revision.0)),
         format!("create rev {}", format::count(meta.create_revision.0)),
         format!("version {}", format::count(meta.version.0)),
     ];
-    words.extend(meta.size.map(|size| format::bytes(size.0)));
-    words.extend(meta.lease.map(|lease| {
-        let left = ttl.map_or_else(String::new, |left| match left {
+    parts.extend(meta.size.map(|size| format::bytes(size.0)));
+    parts.extend(meta.lease.map(|lease| {
+        let remaining = ttl.map_or_else(String::new, |remaining| match remaining {
             0 => " expires now".to_owned(),
-            left => format!(" expires in {}", ttl_words(left)),
+            remaining => format!(" expires in {}", format_ttl(remaining)),
         });
-        format!("lease {lease}{left}")
+        format!("lease {lease}{remaining}")
     }));
-    words.join(" · ")
+    parts.join(" · ")
 }
 
 /// `27 s`, `4 min 10 s`, `2 h 3 min`.
-pub(super) fn ttl_words(seconds: i64) -> String {
+pub(super) fn format_ttl(seconds: i64) -> String {
     match u64::try_from(seconds).unwrap_or_default() {
         seconds @ 0..=59 => format!("{seconds} s"),
         seconds => format::duration(seconds.saturating_mul(1000)),
@@ -80,21 +80,21 @@ pub(super) fn ttl_words(seconds: i64) -> String {
 }
 
 /// The editor always shows the stored bytes, whatever the form of the view.
-fn gzip_words(view: &ValueView, editing: bool) -> Option<&'static str> {
-    let words = if editing || view.form == Form::Base64 { "gzip (compressed)" } else { "gzip (decompressed)" };
-    view.gzip.then_some(words)
+fn gzip_label(view: &ValueView, editing: bool) -> Option<&'static str> {
+    let label = if editing || view.form == ValueFormat::Base64 { "gzip (compressed)" } else { "gzip (decompressed)" };
+    view.gzip.then_some(label)
 }
 
-fn kubernetes_words(view: &ValueView) -> Option<String> {
+fn kubernetes_label(view: &ValueView) -> Option<String> {
     let object = view.kubernetes.as_ref()?;
     if object.encoding == "encrypted" {
         return Some("Encrypted by kube-apiserver".into());
     }
-    let place =
+    let qualified_name =
         if object.namespace.is_empty() { object.name.clone() } else { format!("{}/{}", object.namespace, object.name) };
-    let named = format!("Kubernetes {} {} {place}", object.api_version, object.kind);
-    let named = named.split_whitespace().collect::<Vec<_>>().join(" ");
-    Some(format!("{named} ({})", object.encoding))
+    let label = format!("Kubernetes {} {} {qualified_name}", object.api_version, object.kind);
+    let label = label.split_whitespace().collect::<Vec<_>>().join(" ");
+    Some(format!("{label} ({})", object.encoding))
 }
 
 #[cfg(test)]
@@ -104,31 +104,31 @@ mod tests {
     use quorate_domain::{LeaseId, keys::KubernetesObject};
 
     #[test]
-    fn what_is_known_of_a_key_is_one_line() {
+    fn formats_key_metadata_on_one_line() {
         let mut meta = sample::key_meta();
-        assert_eq!(meta_words(&meta, None), "mod rev 5 · create rev 5 · version 1 · 10 B");
+        assert_eq!(meta_text(&meta, None), "mod rev 5 · create rev 5 · version 1 · 10 B");
         meta.lease = Some(LeaseId(0x694d));
         meta.size = None;
-        assert_eq!(meta_words(&meta, Some(27)), "mod rev 5 · create rev 5 · version 1 · lease 694d expires in 27 s");
-        assert!(meta_words(&meta, Some(0)).ends_with("expires now"));
-        assert_eq!(ttl_words(250), "4 min 10 s");
+        assert_eq!(meta_text(&meta, Some(27)), "mod rev 5 · create rev 5 · version 1 · lease 694d expires in 27 s");
+        assert!(meta_text(&meta, Some(0)).ends_with("expires now"));
+        assert_eq!(format_ttl(250), "4 min 10 s");
     }
 
     #[test]
-    fn what_is_packed_is_told_as_it_is_shown() {
+    fn gzip_label_matches_the_displayed_form() {
         let mut view = sample::key_value("/a", "x");
-        assert_eq!(gzip_words(&view, false), None);
+        assert_eq!(gzip_label(&view, false), None);
         view.gzip = true;
-        assert_eq!(gzip_words(&view, false), Some("gzip (decompressed)"));
-        assert_eq!(gzip_words(&view, true), Some("gzip (compressed)"));
-        view.form = Form::Base64;
-        assert_eq!(gzip_words(&view, false), Some("gzip (compressed)"));
+        assert_eq!(gzip_label(&view, false), Some("gzip (decompressed)"));
+        assert_eq!(gzip_label(&view, true), Some("gzip (compressed)"));
+        view.form = ValueFormat::Base64;
+        assert_eq!(gzip_label(&view, false), Some("gzip (compressed)"));
     }
 
     #[test]
-    fn a_kubernetes_object_is_named_as_far_as_it_says() {
+    fn kubernetes_label_omits_missing_fields() {
         let mut view = sample::key_value("/registry/x", "");
-        assert_eq!(kubernetes_words(&view), None);
+        assert_eq!(kubernetes_label(&view), None);
         let mut object = KubernetesObject {
             api_version: "v1".into(),
             kind: "Secret".into(),
@@ -137,11 +137,11 @@ mod tests {
             encoding: "protobuf".into(),
         };
         view.kubernetes = Some(object.clone());
-        assert_eq!(kubernetes_words(&view).as_deref(), Some("Kubernetes v1 Secret prod/db (protobuf)"));
+        assert_eq!(kubernetes_label(&view).as_deref(), Some("Kubernetes v1 Secret prod/db (protobuf)"));
         object = KubernetesObject { api_version: String::new(), namespace: String::new(), ..object };
         view.kubernetes = Some(object);
-        assert_eq!(kubernetes_words(&view).as_deref(), Some("Kubernetes Secret db (protobuf)"));
+        assert_eq!(kubernetes_label(&view).as_deref(), Some("Kubernetes Secret db (protobuf)"));
         view.kubernetes = view.kubernetes.map(|object| KubernetesObject { encoding: "encrypted".into(), ..object });
-        assert_eq!(kubernetes_words(&view).as_deref(), Some("Encrypted by kube-apiserver"));
+        assert_eq!(kubernetes_label(&view).as_deref(), Some("Encrypted by kube-apiserver"));
     }
 }

@@ -2,17 +2,17 @@
 //! a version back is a change like any other, only if the key is still as the newest line shows it, also where that says it was deleted.
 
 use super::{
-    detail::{Opened, too_late},
+    detail::{SelectedKey, conflict_error},
     value,
 };
 use crate::{
     components::{
-        button::{Button, Look},
-        dialog::open_while,
+        button::{Button, ButtonVariant},
+        confirm::ConfirmDialog,
+        dialog::open_while_some,
         diff::diff_view,
-        key_difference::diff_words,
+        key_difference::describe_diff,
         problem::ProblemBox,
-        sure::Sure,
         table::{Cell, Column, DataTable, Row, RowAction},
         task::Task,
     },
@@ -23,12 +23,12 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action,
+    json_u64::JsonU64,
     keys::{DiffQuery, EditOutcome, HistoryPage, HistoryQuery, KeyChange, RestoreKey, ValueDiff},
-    wide::Wide,
 };
 
 /// Changes that one question asks for.
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 
 static COLUMNS: [Column; 5] = [
     Column::number("Revision"),
@@ -39,95 +39,103 @@ static COLUMNS: [Column; 5] = [
 ];
 
 /// The tab.
-pub(super) fn tab(opened: Opened) -> AnyView {
+pub(super) fn tab(selected: SelectedKey) -> AnyView {
     let history = RwSignal::new(None::<HistoryPage>);
     // What takes a minute keeps nothing else waiting.
-    let (task, looking) = (Task::new(), Task::new());
-    let ask = move |before: Option<Wide>, patient: bool| {
-        let task = if patient { looking } else { task };
+    let (task, slow_task) = (Task::new(), Task::new());
+    let load = move |before: Option<JsonU64>, long_timeout: bool| {
+        let task = if long_timeout { slow_task } else { task };
         task.run(move || async move {
-            let query = HistoryQuery { key: opened.name(), before, limit: PAGE, reveal: opened.revealed(), patient };
-            let page = rpc::keys::key_history(opened.browser.cluster(), query).await?;
-            if let Some(gone) = says_gone(&page).filter(|_| before.is_none()) {
-                hear(opened, gone);
+            let query = HistoryQuery {
+                key: selected.name(),
+                before,
+                limit: PAGE_SIZE,
+                reveal: selected.revealed(),
+                long_timeout,
+            };
+            let page = rpc::keys::key_history(selected.browser.cluster(), query).await?;
+            if let Some(deleted) = ends_with_deletion(&page).filter(|_| before.is_none()) {
+                sync_existence(selected, deleted);
             }
-            let _ = history.try_update(|known| match known {
-                Some(known) if before.is_some() => extend(known, before, page),
-                known => *known = Some(page),
+            let _ = history.try_update(|loaded| match loaded {
+                Some(loaded) if before.is_some() => append_older(loaded, before, page),
+                loaded => *loaded = Some(page),
             });
             Ok(())
         });
     };
     Effect::new(move |_| {
-        opened.browser.changes.track();
-        opened.reveal.track();
-        ask(None, false);
+        selected.browser.edit_count.track();
+        selected.reveal.track();
+        load(None, false);
     });
-    let (compared, restoring) = (RwSignal::new(None::<Wide>), RwSignal::new(None::<Wide>));
+    let (compared, restoring) = (RwSignal::new(None::<JsonU64>), RwSignal::new(None::<JsonU64>));
     let restore = Task::new();
-    let write = opened.may(Action::WriteKeys);
-    let masked = memo(move || opened.view.with(|view| view.as_ref().is_some_and(|view| view.masked)));
-    let newest = move || history.with_untracked(|page| page.as_ref().map_or_else(|| opened.seen(), newest));
+    let can_write = selected.may(Action::WriteKeys);
+    let masked = memo(move || selected.view.with(|view| view.as_ref().is_some_and(|view| view.masked)));
+    let current_revision = move || {
+        history.with_untracked(|page| page.as_ref().map_or_else(|| selected.expected_revision(), latest_revision))
+    };
     let rows = memo(move || {
         history.with(|page| {
-            page.as_ref().map_or_else(Vec::new, |page| page.changes.iter().map(|c| row(c, write)).collect())
+            page.as_ref().map_or_else(Vec::new, |page| page.changes.iter().map(|c| row(c, can_write)).collect())
         })
     });
-    let act = Callback::new(move |(revision, action): (String, &'static str)| {
-        let revision = revision.parse().ok().map(Wide);
+    let on_action = Callback::new(move |(revision, action): (String, &'static str)| {
+        let revision = revision.parse().ok().map(JsonU64);
         match action {
             "restore" => restoring.set(revision),
             _ => compared.set(revision),
         }
     });
-    let older = memo(move || history.with(|page| page.as_ref().and_then(|page| page.next)));
-    let more = Callback::new(move |()| ask(older.get_untracked(), false));
-    let untold = memo(move || history.with(|page| page.as_ref().and_then(|page| page.untold)));
-    let further = Callback::new(move |()| ask(untold.get_untracked(), true));
-    let ends = memo(move || history.with(|page| page.as_ref().and_then(end_words)));
+    let next_page = memo(move || history.with(|page| page.as_ref().and_then(|page| page.next)));
+    let load_older = Callback::new(move |()| load(next_page.get_untracked(), false));
+    let timed_out_at = memo(move || history.with(|page| page.as_ref().and_then(|page| page.timed_out_before)));
+    let retry_slowly = Callback::new(move |()| load(timed_out_at.get_untracked(), true));
+    let end_note = memo(move || history.with(|page| page.as_ref().and_then(end_message)));
     view! {
         <ProblemBox problem=task.problem/>
-        <ProblemBox problem=looking.problem/>
+        <ProblemBox problem=slow_task.problem/>
         <ProblemBox problem=restore.problem/>
-        {move || masked.get().then(|| value::mask(opened))}
-        {confirm(opened, newest, restoring, restore)}
-        {move || compared.get().map(|revision| compare(opened, revision, compared))}
-        <DataTable caption="History" columns=&COLUMNS rows=rows on_action=act/>
-        <p class="muted">{move || ends.get()}</p>
-        {move || older.get().is_some().then(|| view! { <Button label="Older" look=Look::Bare busy=task.busy on_press=more/> })}
-        {move || untold.get().is_some().then(|| view! { <Button label="Load older history" busy=looking.busy on_press=further/> })}
+        {move || masked.get().then(|| value::masked_note(selected))}
+        {restore_dialog(selected, current_revision, restoring, restore)}
+        {move || compared.get().map(|revision| compare(selected, revision, compared))}
+        <DataTable caption="History" columns=&COLUMNS rows=rows on_action=on_action/>
+        <p class="muted">{move || end_note.get()}</p>
+        {move || next_page.get().is_some().then(|| view! { <Button label="Older" variant=ButtonVariant::Bare busy=task.busy on_press=load_older/> })}
+        {move || timed_out_at.get().is_some().then(|| view! { <Button label="Load older history" busy=slow_task.busy on_press=retry_slowly/> })}
     }
     .into_any()
 }
 
 /// Whether the newest change took the key away; none where no change is known, which says nothing of the key.
-fn says_gone(page: &HistoryPage) -> Option<bool> {
+fn ends_with_deletion(page: &HistoryPage) -> Option<bool> {
     page.changes.first().map(|newest| newest.deleted)
 }
 
 /// The page may show what was there before somebody deleted it, or nothing of a key that was made since.
-fn hear(opened: Opened, gone: bool) {
-    let before = opened.gone.try_get_untracked();
-    let _ = opened.gone.try_set(gone);
-    if before == Some(true) && !gone {
-        opened.read();
+fn sync_existence(selected: SelectedKey, deleted: bool) {
+    let was_missing = selected.is_missing.try_get_untracked();
+    let _ = selected.is_missing.try_set(deleted);
+    if was_missing == Some(true) && !deleted {
+        selected.reload();
     }
 }
 
 /// Adds what was before a revision, unless the page begins anew and ends elsewhere by now.
-fn extend(known: &mut HistoryPage, before: Option<Wide>, older: HistoryPage) {
-    if before != known.next && before != known.untold {
+fn append_older(loaded: &mut HistoryPage, before: Option<JsonU64>, older: HistoryPage) {
+    if before != loaded.next && before != loaded.timed_out_before {
         return;
     }
-    known.changes.extend(older.changes);
-    known.next = older.next;
-    known.untold = older.untold;
-    known.compacted = older.compacted;
+    loaded.changes.extend(older.changes);
+    loaded.next = older.next;
+    loaded.timed_out_before = older.timed_out_before;
+    loaded.compacted = older.compacted;
 }
 
 /// Where history ends, for now or for good.
-fn end_words(page: &HistoryPage) -> Option<String> {
-    if let Some(revision) = page.untold {
+fn end_message(page: &HistoryPage) -> Option<String> {
+    if let Some(revision) = page.timed_out_before {
         let revision = format::count(revision.0);
         return Some(format!(
             "Timed out reading the history before rev {revision}. Loading older history may take a minute."
@@ -138,102 +146,106 @@ fn end_words(page: &HistoryPage) -> Option<String> {
         .then(|| format!("Older changes may be unavailable: etcd was compacted at rev {}.", format::count(compacted)))
 }
 
-fn row(change: &KeyChange, write: bool) -> Row {
-    let what =
+fn row(change: &KeyChange, can_write: bool) -> Row {
+    let description =
         if change.deleted { "deleted".to_owned() } else { format!("version {}", format::count(change.meta.version.0)) };
     let mut actions = Vec::new();
     if !change.deleted {
         actions.push(RowAction { id: "compare", label: "Compare" });
-        actions.extend(write.then_some(RowAction { id: "restore", label: "Restore…" }));
+        actions.extend(can_write.then_some(RowAction { id: "restore", label: "Restore…" }));
     }
     let size = change.meta.size.filter(|_| !change.deleted);
     Row {
         key: change.revision.to_string(),
         cells: vec![
             Cell::count(change.revision.0),
-            Cell::Text(what),
+            Cell::Text(description),
             size.map_or(Cell::Empty, |size| Cell::Number { value: size.0, text: format::bytes(size.0) }),
-            if change.deleted { Cell::Empty } else { beginning(&change.text) },
+            if change.deleted { Cell::Empty } else { preview_cell(&change.text) },
             Cell::Actions(actions),
         ],
     }
 }
 
 /// Some of a value, on one line.
-pub(super) fn first_words(text: &str) -> String {
+pub(super) fn preview(text: &str) -> String {
     let line: String = text.chars().take(60).map(|c| if c.is_control() { ' ' } else { c }).collect();
     if text.chars().nth(60).is_some() { format!("{line}…") } else { line }
 }
 
-fn beginning(text: &str) -> Cell {
-    if text.is_empty() { Cell::Empty } else { Cell::Mono(first_words(text)) }
+fn preview_cell(text: &str) -> Cell {
+    if text.is_empty() { Cell::Empty } else { Cell::Mono(preview(text)) }
 }
 
-fn compare(opened: Opened, revision: Wide, open: RwSignal<Option<Wide>>) -> AnyView {
+fn compare(selected: SelectedKey, revision: JsonU64, open: RwSignal<Option<JsonU64>>) -> AnyView {
     let diff = RwSignal::new(None::<ValueDiff>);
     let task = Task::new();
     task.run(move || async move {
-        let query = DiffQuery { key: opened.name(), from: revision, to: None, reveal: opened.revealed() };
-        let difference = rpc::keys::value_diff(opened.browser.cluster(), query).await?;
+        let query = DiffQuery { key: selected.name(), from: revision, to: None, reveal: selected.revealed() };
+        let difference = rpc::keys::value_diff(selected.browser.cluster(), query).await?;
         let _ = diff.try_set(Some(difference));
         Ok(())
     });
     let close = Callback::new(move |()| open.set(None));
-    let shown = move || {
+    let content = move || {
         diff.with(|diff| {
             let diff = diff.as_ref()?;
-            Some(view! { <p class="muted">{diff_words(diff)}</p> {diff_view(&diff.lines)} })
+            Some(view! { <p class="muted">{describe_diff(diff)}</p> {diff_view(&diff.lines)} })
         })
     };
     view! {
         <section class="key-compare" aria-label="Comparison">
             <div class="panel-head">
                 <h3>{format!("Changes since rev {}", format::count(revision.0))}</h3>
-                <Button label="Close" look=Look::Bare on_press=close/>
+                <Button label="Close" variant=ButtonVariant::Bare on_press=close/>
             </div>
             <ProblemBox problem=task.problem/>
-            {move || shown()}
+            {move || content()}
         </section>
     }
     .boxed()
 }
 
 /// The revision that a change must still find; 0 where the last change took the key away.
-fn newest(page: &HistoryPage) -> Wide {
-    page.changes.first().filter(|change| !change.deleted).map_or(Wide(0), |change| change.revision)
+fn latest_revision(page: &HistoryPage) -> JsonU64 {
+    page.changes.first().filter(|change| !change.deleted).map_or(JsonU64(0), |change| change.revision)
 }
 
 /// Makes the key what it was at `revision`, if it is still as it was at `seen`.
-pub(super) async fn restore(opened: Opened, revision: Wide, seen: Wide) -> Result<EditOutcome, AppError> {
-    let key = opened.name();
-    let restore = RestoreKey { key: key.clone(), revision, seen };
-    let answer = rpc::keys::restore_key(opened.browser.cluster(), restore).await?;
-    if answer.outcome == EditOutcome::Done {
-        let words = format!("Restored {key} to its value at rev {}.", format::count(revision.0));
-        opened.done(&key, words, &answer);
+pub(super) async fn restore(
+    selected: SelectedKey,
+    revision: JsonU64,
+    expected_revision: JsonU64,
+) -> Result<EditOutcome, AppError> {
+    let key = selected.name();
+    let restore = RestoreKey { key: key.clone(), revision, expected_revision };
+    let response = rpc::keys::restore_key(selected.browser.cluster(), restore).await?;
+    if response.outcome == EditOutcome::Done {
+        let message = format!("Restored {key} to its value at rev {}.", format::count(revision.0));
+        selected.on_edited(&key, message, &response);
     }
-    Ok(answer.outcome)
+    Ok(response.outcome)
 }
 
-fn confirm(
-    opened: Opened,
-    newest: impl Fn() -> Wide + Copy + Send + Sync + 'static,
-    restoring: RwSignal<Option<Wide>>,
+fn restore_dialog(
+    selected: SelectedKey,
+    current_revision: impl Fn() -> JsonU64 + Copy + Send + Sync + 'static,
+    restoring: RwSignal<Option<JsonU64>>,
     task: Task,
 ) -> AnyView {
-    let open = open_while(restoring);
-    let go = Callback::new(move |()| {
+    let open = open_while_some(restoring);
+    let on_confirm = Callback::new(move |()| {
         let Some(revision) = restoring.get_untracked() else { return };
-        let seen = newest();
+        let expected_revision = current_revision();
         task.run(move || async move {
-            let key = opened.name();
-            let outcome = restore(opened, revision, seen).await?;
+            let key = selected.name();
+            let outcome = restore(selected, revision, expected_revision).await?;
             let _ = open.try_set(false);
             match outcome {
                 EditOutcome::Done => Ok(()),
-                EditOutcome::Lost => {
-                    opened.browser.changed(&key);
-                    Err(too_late("it was not restored", "Review the history and retry."))
+                EditOutcome::Conflict => {
+                    selected.browser.on_key_changed(&key);
+                    Err(conflict_error("it was not restored", "Review the history and retry."))
                 }
             }
         });
@@ -243,9 +255,9 @@ fn confirm(
         format!("Restore the value from rev {}?", revision.unwrap_or_default())
     });
     view! {
-        <Sure open=open title=title yes="Restore" look=Look::Primary task=task on_yes=go>
+        <ConfirmDialog open=open title=title confirm_label="Restore" variant=ButtonVariant::Primary task=task on_confirm=on_confirm>
             <p>"The console keeps the current value for a limited time so that you can undo the restore."</p>
-        </Sure>
+        </ConfirmDialog>
     }
     .into_any()
 }
@@ -256,13 +268,13 @@ mod tests {
     use crate::sample;
 
     fn page(changes: Vec<KeyChange>) -> HistoryPage {
-        HistoryPage { changes, next: None, untold: None, compacted: Wide(0) }
+        HistoryPage { changes, next: None, timed_out_before: None, compacted: JsonU64(0) }
     }
 
     #[test]
-    fn a_deletion_is_in_the_list_and_cannot_be_restored() {
+    fn deletion_row_has_no_restore_action() {
         let mut change = sample::key_change("/a", 7);
-        let actions = |change: &KeyChange, write| match row(change, write).cells.pop() {
+        let actions = |change: &KeyChange, can_write| match row(change, can_write).cells.pop() {
             Some(Cell::Actions(actions)) => actions.len(),
             other => panic!("{other:?}"),
         };
@@ -273,45 +285,49 @@ mod tests {
     }
 
     #[test]
-    fn what_is_restored_replaces_what_the_newest_line_shows() {
+    fn restore_expects_the_revision_of_the_newest_row() {
         let (mut last, first) = (sample::key_change("/a", 9), sample::key_change("/a", 7));
         let page = |last| page(vec![last, first.clone()]);
-        assert_eq!(newest(&page(last.clone())), Wide(9));
+        assert_eq!(latest_revision(&page(last.clone())), JsonU64(9));
         last.deleted = true;
-        assert_eq!(newest(&page(last)), Wide(0), "a key that is gone is made anew");
+        assert_eq!(latest_revision(&page(last)), JsonU64(0), "a key that is gone is made anew");
     }
 
     #[test]
-    fn the_end_of_history_is_told_once_all_is_there() {
-        let mut page = HistoryPage { compacted: Wide(100), ..page(Vec::new()) };
-        assert!(end_words(&page).is_some_and(|words| words.contains("rev 100")));
-        page.next = Some(Wide(120));
-        assert_eq!(end_words(&page), None);
-        (page.next, page.compacted) = (None, Wide(0));
-        assert_eq!(end_words(&page), None);
+    fn compaction_note_appears_only_after_the_last_page() {
+        let mut page = HistoryPage { compacted: JsonU64(100), ..page(Vec::new()) };
+        assert!(end_message(&page).is_some_and(|message| message.contains("rev 100")));
+        page.next = Some(JsonU64(120));
+        assert_eq!(end_message(&page), None);
+        (page.next, page.compacted) = (None, JsonU64(0));
+        assert_eq!(end_message(&page), None);
     }
 
     #[test]
-    fn what_was_not_told_in_time_is_not_called_compacted() {
-        let mut late = HistoryPage { untold: Some(Wide(7)), compacted: Wide(3), ..page(Vec::new()) };
-        assert!(end_words(&late).is_some_and(|words| words.contains("before rev 7") && !words.contains("compacted")));
-        extend(&mut late, Some(Wide(9)), page(vec![sample::key_change("/a", 8)]));
-        assert_eq!(late.changes.len(), 0, "the page began anew since that was asked");
-        extend(&mut late, Some(Wide(7)), page(vec![sample::key_change("/a", 5)]));
-        assert_eq!((late.untold, late.changes.len()), (None, 1));
+    fn timeout_is_not_reported_as_compaction() {
+        let mut timed_out =
+            HistoryPage { timed_out_before: Some(JsonU64(7)), compacted: JsonU64(3), ..page(Vec::new()) };
+        assert!(
+            end_message(&timed_out)
+                .is_some_and(|message| message.contains("before rev 7") && !message.contains("compacted"))
+        );
+        append_older(&mut timed_out, Some(JsonU64(9)), page(vec![sample::key_change("/a", 8)]));
+        assert_eq!(timed_out.changes.len(), 0, "the page began anew since that was asked");
+        append_older(&mut timed_out, Some(JsonU64(7)), page(vec![sample::key_change("/a", 5)]));
+        assert_eq!((timed_out.timed_out_before, timed_out.changes.len()), (None, 1));
     }
 
     #[test]
-    fn a_history_without_changes_says_nothing_of_whether_the_key_is_there() {
-        assert_eq!(says_gone(&page(Vec::new())), None);
+    fn empty_history_does_not_imply_deletion() {
+        assert_eq!(ends_with_deletion(&page(Vec::new())), None);
         let mut change = sample::key_change("/a", 7);
-        assert_eq!(says_gone(&page(vec![change.clone()])), Some(false));
+        assert_eq!(ends_with_deletion(&page(vec![change.clone()])), Some(false));
         change.deleted = true;
-        assert_eq!(says_gone(&page(vec![change])), Some(true));
+        assert_eq!(ends_with_deletion(&page(vec![change])), Some(true));
     }
 
     #[test]
-    fn a_beginning_is_one_line() {
-        assert_eq!(first_words("a\nb"), "a b");
+    fn preview_is_a_single_line() {
+        assert_eq!(preview("a\nb"), "a b");
     }
 }

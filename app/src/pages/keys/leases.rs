@@ -1,14 +1,14 @@
 //! Leases of a cluster, a page at a time: how long each has, and which keys go with it. Invariant: what is not known of a lease is said to
 //! be so; the ids are those of one moment, and each lease is as it was when its page was read.
 
-mod place;
+mod pager;
 mod revoke;
 
-use super::facts::ttl_words;
+use super::facts::format_ttl;
 use crate::{
     clock::Clock,
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         copy::copy_id,
         empty::empty_state,
         field::Field,
@@ -17,76 +17,78 @@ use crate::{
         problem::ProblemBox,
         task::Task,
     },
-    data::{Boxed, Data, memo},
+    data::{Boxed, PageData, memo},
     format,
     pages::{
-        cluster::{gone, head as cluster_head, seeded},
-        no_such, path_id,
+        cluster::{cluster_header, cluster_not_found, seed_cluster},
+        not_found_error, path_id,
     },
     routes, rpc,
     session::Session,
 };
 use leptos::{ev, html, prelude::*};
-use place::Place;
+use pager::LeasePager;
 use quorate_domain::{
     Action, ClusterId, LeaseId, Problem, Timestamp,
     keys::{GrantLease, Key, Lease, LeasePage},
 };
 
 /// Seconds that etcd takes at most for a lease.
-const TTL_MAX: i64 = 9_000_000_000;
+const MAX_TTL: i64 = 9_000_000_000;
 
 /// A lease, and when it was asked for.
 #[derive(Clone, PartialEq)]
-struct Asked {
+struct TimedLease {
     lease: Lease,
-    at: Timestamp,
+    read_at: Timestamp,
 }
 
 #[derive(Clone, Copy)]
-struct Leased {
+struct LeasesPageState {
     cluster: StoredValue<ClusterId>,
-    shown: RwSignal<Vec<Asked>>,
-    place: RwSignal<Place>,
+    leases: RwSignal<Vec<TimedLease>>,
+    pager: RwSignal<LeasePager>,
     clock: Clock,
     revoking: RwSignal<Option<Lease>>,
     task: Task,
     panel: NodeRef<html::Section>,
 }
 
-impl Leased {
+impl LeasesPageState {
     fn now(self) -> Timestamp {
         let clock = self.clock;
         untrack(move || clock.now())
     }
 
-    fn put(self, lease: Lease) {
-        let at = self.now();
-        let _ = self.shown.try_update(|shown| match shown.iter_mut().find(|known| known.lease.id == lease.id) {
-            Some(known) => *known = Asked { lease, at },
-            None => shown.insert(0, Asked { lease, at }),
-        });
+    fn upsert(self, lease: Lease) {
+        let read_at = self.now();
+        let _ =
+            self.leases.try_update(|leases| match leases.iter_mut().find(|existing| existing.lease.id == lease.id) {
+                Some(existing) => *existing = TimedLease { lease, read_at },
+                None => leases.insert(0, TimedLease { lease, read_at }),
+            });
     }
 
-    fn drop_one(self, id: LeaseId) {
-        let _ = self.shown.try_update(|shown| shown.retain(|known| known.lease.id != id));
-        let _ = self.place.try_update(|place| place.all = place.all.saturating_sub(1));
+    fn remove(self, id: LeaseId) {
+        let _ = self.leases.try_update(|leases| leases.retain(|existing| existing.lease.id != id));
+        let _ = self.pager.try_update(|pager| pager.total = pager.total.saturating_sub(1));
     }
 
-    fn take(self, place: Place, page: LeasePage) {
-        let at = self.now();
-        let _ = self.place.try_set(place.of(&page));
-        let _ = self.shown.try_set(page.leases.into_iter().map(|lease| Asked { lease, at }).collect());
+    fn set_page(self, pager: LeasePager, page: LeasePage) {
+        let read_at = self.now();
+        let _ = self.pager.try_set(pager.with_page(&page));
+        let _ = self.leases.try_set(page.leases.into_iter().map(|lease| TimedLease { lease, read_at }).collect());
     }
 
-    fn read(self, place: Place) {
+    fn load(self, pager: LeasePager) {
         self.task.run(move || {
-            let place = place.clone();
+            let pager = pager.clone();
             async move {
-                let other = self.place.try_with_untracked(|now| now.after() != place.after()) == Some(true);
-                let page = rpc::keys::leases(self.cluster.get_value(), place.after()).await?;
-                self.take(place, page);
-                if let Some(panel) = self.panel.try_get_untracked().flatten().filter(|_| other) {
+                let page_changed =
+                    self.pager.try_with_untracked(|current| current.after() != pager.after()) == Some(true);
+                let page = rpc::keys::leases(self.cluster.get_value(), pager.after()).await?;
+                self.set_page(pager, page);
+                if let Some(panel) = self.panel.try_get_untracked().flatten().filter(|_| page_changed) {
                     panel.scroll_into_view();
                 }
                 Ok(())
@@ -98,104 +100,104 @@ impl Leased {
 /// The page.
 #[component]
 pub(crate) fn Leases() -> AnyView {
-    let data = Data::keyed(path_id(), |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| no_such("cluster"))?;
+    let data = PageData::keyed(path_id(), |id| async move {
+        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
         let page = rpc::clusters::cluster(id.clone()).await?;
         Ok((page, rpc::keys::leases(id, None).await))
     });
     load(data, |(page, leases)| {
         let id = page.view.id.clone();
-        let Some(view) = seeded(page) else { return gone() };
+        let Some(view) = seed_cluster(page) else { return cluster_not_found() };
         view! {
-            {cluster_head(view)}
+            {cluster_header(view)}
             {panel(id, leases.map_err(|error| error.0))}
         }
         .boxed()
     })
 }
 
-fn panel(cluster: ClusterId, first: Result<LeasePage, Problem>) -> AnyView {
-    let leased = Leased {
+fn panel(cluster: ClusterId, first_page: Result<LeasePage, Problem>) -> AnyView {
+    let state = LeasesPageState {
         cluster: StoredValue::new(cluster),
-        shown: RwSignal::new(Vec::new()),
-        place: RwSignal::new(Place::default()),
+        leases: RwSignal::new(Vec::new()),
+        pager: RwSignal::new(LeasePager::default()),
         clock: Clock::get(),
         revoking: RwSignal::new(None),
         task: Task::new(),
         panel: NodeRef::new(),
     };
-    match first {
-        Ok(page) => leased.take(Place::default(), page),
-        Err(problem) => leased.task.problem.set(Some(problem)),
+    match first_page {
+        Ok(page) => state.set_page(LeasePager::default(), page),
+        Err(problem) => state.task.problem.set(Some(problem)),
     }
     let session = Session::get();
-    let may = |action| leased.cluster.with_value(|cluster| session.may_in(Some(cluster), action));
-    let (write, delete) = (may(Action::WriteKeys), may(Action::DeleteKeys));
-    let again = Callback::new(move |()| leased.read(leased.place.get_untracked()));
-    let none = move || {
-        let nothing = leased.place.with(|place| place.all == 0) && leased.task.problem.with(Option::is_none);
-        nothing.then(|| {
+    let may = |action| state.cluster.with_value(|cluster| session.can_in(Some(cluster), action));
+    let (can_write, can_delete) = (may(Action::WriteKeys), may(Action::DeleteKeys));
+    let refresh = Callback::new(move |()| state.load(state.pager.get_untracked()));
+    let empty_note = move || {
+        let is_empty = state.pager.with(|pager| pager.total == 0) && state.task.problem.with(Option::is_none);
+        is_empty.then(|| {
             empty_state("No leases", "Keys attached to a lease are deleted when the lease expires.", ().into_any())
         })
     };
-    let heading = move || leased.place.with(|place| format::counted(place.all, "lease"));
-    let many = memo(move || leased.place.with(|place| place.is_one_of_many()));
+    let heading = move || state.pager.with(|pager| format::plural_grouped(pager.total, "lease"));
+    let has_several_pages = memo(move || state.pager.with(|pager| pager.has_several_pages()));
     view! {
-        <section class="panel" aria-label="Leases" node_ref=leased.panel>
+        <section class="panel" aria-label="Leases" node_ref=state.panel>
             <div class="panel-head">
                 <h2>{move || heading()}</h2>
-                <div class="page-actions"><Button label="Refresh" busy=leased.task.busy on_press=again/></div>
+                <div class="page-actions"><Button label="Refresh" busy=state.task.busy on_press=refresh/></div>
             </div>
-            <ProblemBox problem=leased.task.problem/>
+            <ProblemBox problem=state.task.problem/>
             <div class="lease-tools">
-                {write.then(|| grant(leased))}
-                {move || many.get().then(|| find(leased))}
+                {can_write.then(|| grant_form(state))}
+                {move || has_several_pages.get().then(|| find_form(state))}
             </div>
-            {move || none()}
+            {move || empty_note()}
             <ul class="leases">
                 {keyed(
-                    move || leased.shown.get(),
-                    |asked: &Asked| format!("{} {} {}", asked.lease.id, asked.at.0, asked.lease.keys.len()),
-                    move |asked| lease_view(leased, asked, write, delete),
+                    move || state.leases.get(),
+                    |timed_lease: &TimedLease| format!("{} {} {}", timed_lease.lease.id, timed_lease.read_at.0, timed_lease.lease.keys.len()),
+                    move |timed_lease| lease_view(state, timed_lease, can_write, can_delete),
                 )}
             </ul>
-            {move || many.get().then(|| pages(leased))}
+            {move || has_several_pages.get().then(|| pagination(state))}
         </section>
-        {revoke::revoke(leased)}
+        {revoke::dialog(state)}
     }
     .boxed()
 }
 
 /// Where one is, and the ways on and back.
-fn pages(leased: Leased) -> AnyView {
-    let words = move || leased.place.with(Place::words);
-    let first = Signal::derive(move || leased.place.with(Place::is_first));
-    let last = Signal::derive(move || leased.place.with(Place::is_last));
-    let back = Callback::new(move |()| leased.read(leased.place.with_untracked(Place::back)));
-    let forward = Callback::new(move |()| leased.read(leased.place.with_untracked(Place::forward)));
-    let busy = leased.task.busy;
+fn pagination(state: LeasesPageState) -> AnyView {
+    let range_text = move || state.pager.with(LeasePager::range_text);
+    let is_first = Signal::derive(move || state.pager.with(LeasePager::is_first));
+    let is_last = Signal::derive(move || state.pager.with(LeasePager::is_last));
+    let back = Callback::new(move |()| state.load(state.pager.with_untracked(LeasePager::back)));
+    let forward = Callback::new(move |()| state.load(state.pager.with_untracked(LeasePager::forward)));
+    let busy = state.task.busy;
     view! {
         <nav class="lease-pages" aria-label="Lease pages">
-            <Button label="Previous" busy=busy disabled=first on_press=back/>
-            <span class="muted" role="status">{move || words()}</span>
-            <Button label="Next" busy=busy disabled=last on_press=forward/>
+            <Button label="Previous" busy=busy disabled=is_first on_press=back/>
+            <span class="muted" role="status">{move || range_text()}</span>
+            <Button label="Next" busy=busy disabled=is_last on_press=forward/>
         </nav>
     }
     .boxed()
 }
 
-fn grant(leased: Leased) -> AnyView {
+fn grant_form(state: LeasesPageState) -> AnyView {
     let seconds = RwSignal::new(String::new());
     let task = Task::new();
     let submit = move |event: ev::SubmitEvent| {
         event.prevent_default();
-        match ttl(&seconds.get_untracked()) {
+        match parse_ttl(&seconds.get_untracked()) {
             Err(problem) => task.problem.set(Some(problem)),
             Ok(ttl) => task.run(move || async move {
-                let lease = rpc::keys::grant_lease(leased.cluster.get_value(), GrantLease { ttl }).await?;
+                let lease = rpc::keys::grant_lease(state.cluster.get_value(), GrantLease { ttl }).await?;
                 let _ = seconds.try_set(String::new());
-                leased.put(lease);
-                let _ = leased.place.try_update(|place| place.all += 1);
+                state.upsert(lease);
+                let _ = state.pager.try_update(|pager| pager.total += 1);
                 Ok(())
             }),
         }
@@ -203,25 +205,25 @@ fn grant(leased: Leased) -> AnyView {
     view! {
         <form on:submit=submit>
             <div class="watch-tools">
-                <Field label="New lease TTL (seconds)" name="ttl" value=seconds error=task.field("ttl")/>
+                <Field label="New lease TTL (seconds)" name="ttl" value=seconds error=task.field_error("ttl")/>
                 <Button label="Grant" submit=true busy=task.busy/>
             </div>
-            <ProblemBox problem=task.general()/>
+            <ProblemBox problem=task.general_error()/>
         </form>
     }
     .into_any()
 }
 
 /// Among many, the one that somebody has the id of.
-fn find(leased: Leased) -> AnyView {
+fn find_form(state: LeasesPageState) -> AnyView {
     let id = RwSignal::new(String::new());
     let task = Task::new();
     let submit = move |event: ev::SubmitEvent| {
         event.prevent_default();
-        match lease_id(&id.get_untracked()) {
+        match parse_lease_id(&id.get_untracked()) {
             Err(problem) => task.problem.set(Some(problem)),
-            Ok(wanted) => task.run(move || async move {
-                leased.put(rpc::keys::lease(leased.cluster.get_value(), wanted).await?);
+            Ok(parsed_id) => task.run(move || async move {
+                state.upsert(rpc::keys::lease(state.cluster.get_value(), parsed_id).await?);
                 let _ = id.try_set(String::new());
                 Ok(())
             }),
@@ -230,103 +232,105 @@ fn find(leased: Leased) -> AnyView {
     view! {
         <form on:submit=submit>
             <div class="watch-tools">
-                <Field label="Lease ID" name="lease" value=id mono=true error=task.field("lease")/>
+                <Field label="Lease ID" name="lease" value=id mono=true error=task.field_error("lease")/>
                 <Button label="Find" submit=true busy=task.busy/>
             </div>
-            <ProblemBox problem=task.general()/>
+            <ProblemBox problem=task.general_error()/>
         </form>
     }
     .into_any()
 }
 
 /// An id as it was typed.
-pub(super) fn lease_id(text: &str) -> Result<LeaseId, Problem> {
+pub(super) fn parse_lease_id(text: &str) -> Result<LeaseId, Problem> {
     text.trim()
         .parse::<LeaseId>()
         .map_err(|_| Problem::field("lease", "Enter a lease ID in hexadecimal or decimal, such as 694d77aa9e38260f"))
 }
 
 /// Seconds as they were typed.
-fn ttl(text: &str) -> Result<i64, Problem> {
-    let seconds = text.trim().parse::<i64>().ok().filter(|seconds| (1..=TTL_MAX).contains(seconds));
+fn parse_ttl(text: &str) -> Result<i64, Problem> {
+    let seconds = text.trim().parse::<i64>().ok().filter(|seconds| (1..=MAX_TTL).contains(seconds));
     seconds.ok_or_else(|| Problem::field("ttl", "Enter a TTL from 1 to 9000000000 seconds"))
 }
 
 /// `27 s left of 30 s`.
-fn left_words(asked: &Asked, now: Timestamp) -> String {
-    let passed = i64::try_from(now.since(asked.at) / 1000).unwrap_or(i64::MAX);
-    match asked.lease.ttl.saturating_sub(passed) {
-        left if left > 0 => format!("{} left of {}", ttl_words(left), ttl_words(asked.lease.granted)),
-        _ if asked.lease.ttl > 0 => "expires now unless renewed".to_owned(),
+fn remaining_text(timed_lease: &TimedLease, now: Timestamp) -> String {
+    let elapsed = i64::try_from(now.since(timed_lease.read_at) / 1000).unwrap_or(i64::MAX);
+    match timed_lease.lease.ttl.saturating_sub(elapsed) {
+        remaining if remaining > 0 => {
+            format!("{} left of {}", format_ttl(remaining), format_ttl(timed_lease.lease.granted))
+        }
+        _ if timed_lease.lease.ttl > 0 => "expires now unless renewed".to_owned(),
         _ => "expired".to_owned(),
     }
 }
 
-fn lease_view(leased: Leased, asked: &Asked, write: bool, delete: bool) -> AnyView {
-    let id = asked.lease.id;
-    let timed = asked.clone();
-    let clock = leased.clock;
-    let left = memo(move || left_words(&timed, clock.now()));
+fn lease_view(state: LeasesPageState, timed_lease: &TimedLease, can_write: bool, can_delete: bool) -> AnyView {
+    let id = timed_lease.lease.id;
+    let timed_copy = timed_lease.clone();
+    let clock = state.clock;
+    let remaining = memo(move || remaining_text(&timed_copy, clock.now()));
     let task = Task::new();
-    let alive = Callback::new(move |()| {
+    let renew = Callback::new(move |()| {
         task.run(move || async move {
-            let lease = rpc::keys::keep_lease_alive(leased.cluster.get_value(), id).await?;
+            let lease = rpc::keys::keep_lease_alive(state.cluster.get_value(), id).await?;
             // Its keys are in the list already, and the answer may have none.
-            leased.put(lease);
+            state.upsert(lease);
             Ok(())
         });
     });
-    let more = Callback::new(move |()| whole(leased, id, task, false));
-    let end = Callback::new(move |()| whole(leased, id, task, true));
-    let known = asked.lease.key_count;
-    let hidden = known.unwrap_or_default().saturating_sub(asked.lease.keys.len() as u64);
-    let more = (hidden > 0).then(|| {
+    let show_more = Callback::new(move |()| load_lease_details(state, id, task, false));
+    let on_revoke = Callback::new(move |()| load_lease_details(state, id, task, true));
+    let key_count = timed_lease.lease.key_count;
+    let hidden = key_count.unwrap_or_default().saturating_sub(timed_lease.lease.keys.len() as u64);
+    let show_more = (hidden > 0).then(|| {
         let label = format!("{} more", format::count(hidden));
-        view! { <Button label=label look=Look::Bare busy=task.busy on_press=more/> }
+        view! { <Button label=label variant=ButtonVariant::Bare busy=task.busy on_press=show_more/> }
     });
-    let attached = known.map_or_else(
+    let attached = key_count.map_or_else(
         || "attached keys unknown: permission denied for the console's etcd user".to_owned(),
-        |known| format!("{} attached", key_words(known)),
+        |key_count| format!("{} attached", key_count_text(key_count)),
     );
     view! {
         <li class="lease">
             <div class="lease-head">
                 {copy_id(id.to_string())}
-                <span>{move || left.get()}</span>
+                <span>{move || remaining.get()}</span>
                 <span class="muted">{attached}</span>
                 <div class="form-actions">
-                    {write.then(|| view! { <Button label="Renew" busy=task.busy on_press=alive/> })}
-                    {delete.then(|| view! { <Button label="Revoke…" look=Look::Danger busy=task.busy on_press=end/> })}
+                    {can_write.then(|| view! { <Button label="Renew" busy=task.busy on_press=renew/> })}
+                    {can_delete.then(|| view! { <Button label="Revoke…" variant=ButtonVariant::Danger busy=task.busy on_press=on_revoke/> })}
                 </div>
             </div>
-            <ul class="lease-keys">{links(leased, &asked.lease.keys)}</ul>
-            {more}
+            <ul class="lease-keys">{key_links(state, &timed_lease.lease.keys)}</ul>
+            {show_more}
             <ProblemBox problem=task.problem/>
         </li>
     }
     .boxed()
 }
 
-fn key_words(count: u64) -> String {
-    if count == 0 { "no keys".to_owned() } else { format::counted(count, "key") }
+fn key_count_text(count: u64) -> String {
+    if count == 0 { "no keys".to_owned() } else { format::plural_grouped(count, "key") }
 }
 
-fn links(leased: Leased, keys: &[Key]) -> AnyView {
+fn key_links(state: LeasesPageState, keys: &[Key]) -> AnyView {
     let link = |key: &Key| {
-        let href = leased.cluster.with_value(|cluster| routes::cluster_key(cluster, key));
+        let href = state.cluster.with_value(|cluster| routes::cluster_key(cluster, key));
         view! { <li><a href=href><bdi><code>{key.to_string()}</code></bdi></a></li> }.boxed()
     };
     keys.iter().map(link).collect_view().into_any()
 }
 
 /// Asks for a lease with more of its keys; to show them, or before it is revoked.
-fn whole(leased: Leased, id: LeaseId, task: Task, revoke: bool) {
+fn load_lease_details(state: LeasesPageState, id: LeaseId, task: Task, revoke: bool) {
     task.run(move || async move {
-        let lease = rpc::keys::lease(leased.cluster.get_value(), id).await?;
+        let lease = rpc::keys::lease(state.cluster.get_value(), id).await?;
         if revoke {
-            let _ = leased.revoking.try_set(Some(lease));
+            let _ = state.revoking.try_set(Some(lease));
         } else {
-            leased.put(lease);
+            state.upsert(lease);
         }
         Ok(())
     });
@@ -337,22 +341,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_of_a_lease_ticks_down_and_never_below_nothing() {
+    fn remaining_ttl_counts_down_to_expiry() {
         let lease = Lease { id: LeaseId(7), ttl: 27, granted: 90, keys: Vec::new(), key_count: Some(0) };
-        let mut asked = Asked { lease, at: Timestamp(10_000) };
-        assert_eq!(left_words(&asked, Timestamp(12_500)), "25 s left of 1 min 30 s");
-        assert_eq!(left_words(&asked, Timestamp(99_000)), "expires now unless renewed");
-        asked.lease.ttl = -1;
-        assert_eq!(left_words(&asked, Timestamp(10_000)), "expired");
+        let mut timed_lease = TimedLease { lease, read_at: Timestamp(10_000) };
+        assert_eq!(remaining_text(&timed_lease, Timestamp(12_500)), "25 s left of 1 min 30 s");
+        assert_eq!(remaining_text(&timed_lease, Timestamp(99_000)), "expires now unless renewed");
+        timed_lease.lease.ttl = -1;
+        assert_eq!(remaining_text(&timed_lease, Timestamp(10_000)), "expired");
     }
 
     #[test]
-    fn a_ttl_is_a_number_that_etcd_takes_and_an_id_is_one() {
-        assert_eq!(ttl(" 60 "), Ok(60));
-        for wrong in ["", "0", "-1", "9000000001", "1 min"] {
-            assert_eq!(ttl(wrong).expect_err("wrong").fields[0].field, "ttl", "{wrong:?}");
+    fn parses_ttls_and_lease_ids() {
+        assert_eq!(parse_ttl(" 60 "), Ok(60));
+        for invalid in ["", "0", "-1", "9000000001", "1 min"] {
+            assert_eq!(parse_ttl(invalid).expect_err("wrong").fields[0].field, "ttl", "{invalid:?}");
         }
-        assert_eq!(lease_id(" 694d "), Ok(LeaseId(0x694d)));
-        assert_eq!(lease_id("none").expect_err("wrong").fields[0].field, "lease");
+        assert_eq!(parse_lease_id(" 694d "), Ok(LeaseId(0x694d)));
+        assert_eq!(parse_lease_id("none").expect_err("wrong").fields[0].field, "lease");
     }
 }

@@ -6,13 +6,13 @@ use leptos::prelude::window;
 use quorate_domain::keys::Key;
 
 /// Folders that a URL remembers as open; more make links that nobody can send.
-const OPEN_KEPT: usize = 20;
+const MAX_OPEN_FOLDERS: usize = 20;
 /// Bytes of a query that browsers and proxies surely take.
-const QUERY_MAX: usize = 6000;
+const MAX_QUERY_BYTES: usize = 6000;
 
 /// A place among keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct BrowserLocation {
     /// The chosen key.
     pub(super) key: Option<Key>,
     /// Open folders.
@@ -25,45 +25,45 @@ pub(super) struct Place {
     pub(super) descending: bool,
 }
 
-impl Default for Place {
+impl Default for BrowserLocation {
     fn default() -> Self {
         Self { key: None, open: Vec::new(), separator: Key::raw("/"), flat: false, descending: false }
     }
 }
 
-impl Place {
+impl BrowserLocation {
     /// The place that a query (without `?`) names.
-    pub(super) fn read(query: &str) -> Self {
-        let mut place = Self::default();
+    pub(super) fn parse(query: &str) -> Self {
+        let mut location = Self::default();
         for (name, value) in query.split('&').filter_map(|part| part.split_once('=')) {
             let key = || routes::unescape(value)?.parse::<Key>().ok();
             match name {
-                "key" => place.key = key(),
-                "open" => place.open.extend(key().filter(|key| !key.is_empty())),
-                "sep" => place.separator = key().filter(|key| !key.is_empty()).unwrap_or(place.separator),
-                "flat" => place.flat = value == "1",
-                "desc" => place.descending = value == "1",
+                "key" => location.key = key(),
+                "open" => location.open.extend(key().filter(|key| !key.is_empty())),
+                "sep" => location.separator = key().filter(|key| !key.is_empty()).unwrap_or(location.separator),
+                "flat" => location.flat = value == "1",
+                "desc" => location.descending = value == "1",
                 _ => {}
             }
         }
-        place.open.truncate(OPEN_KEPT);
-        place
+        location.open.truncate(MAX_OPEN_FOLDERS);
+        location
     }
 
     /// The query that names this place; empty for where everybody begins.
     pub(super) fn query(&self) -> String {
-        let named = |name: &str, key: &Key| format!("{name}={}", routes::escape(&key.to_string()));
-        let mut parts: Vec<String> = self.key.iter().map(|key| named("key", key)).collect();
+        let param = |name: &str, key: &Key| format!("{name}={}", routes::escape(&key.to_string()));
+        let mut parts: Vec<String> = self.key.iter().map(|key| param("key", key)).collect();
         if self.separator != Key::raw("/") {
-            parts.push(named("sep", &self.separator));
+            parts.push(param("sep", &self.separator));
         }
         parts.extend(self.flat.then(|| "flat=1".to_owned()));
         parts.extend(self.descending.then(|| "desc=1".to_owned()));
         let mut length: usize = parts.iter().map(String::len).sum();
-        for folder in self.open.iter().take(OPEN_KEPT) {
-            let part = named("open", folder);
+        for folder in self.open.iter().take(MAX_OPEN_FOLDERS) {
+            let part = param("open", folder);
             length += part.len();
-            if length > QUERY_MAX {
+            if length > MAX_QUERY_BYTES {
                 break;
             }
             parts.push(part);
@@ -72,55 +72,55 @@ impl Place {
     }
 
     /// The separator of a question: none for a flat list.
-    pub(super) fn asked_separator(&self) -> Key {
+    pub(super) fn effective_separator(&self) -> Key {
         if self.flat { Key::default() } else { self.separator.clone() }
     }
 }
 
 /// The folders that a key lies in, outermost first; none in a flat list. A separator at the very beginning ends no name.
-pub(super) fn folders_above(key: &Key, separator: &Key) -> Vec<Key> {
+pub(super) fn ancestor_folders(key: &Key, separator: &Key) -> Vec<Key> {
     let (bytes, separator) = (key.as_bytes(), separator.as_bytes());
-    let ends = |end: &usize| bytes.get(..*end).is_some_and(|begin| begin.ends_with(separator));
-    let all = (separator.len() + 1..=bytes.len()).filter(ends).filter_map(|end| bytes.get(..end));
-    if separator.is_empty() { Vec::new() } else { all.map(|begin| Key(begin.to_vec())).collect() }
+    let ends_with_separator = |end: &usize| bytes.get(..*end).is_some_and(|prefix| prefix.ends_with(separator));
+    let prefixes = (separator.len() + 1..=bytes.len()).filter(ends_with_separator).filter_map(|end| bytes.get(..end));
+    if separator.is_empty() { Vec::new() } else { prefixes.map(|prefix| Key(prefix.to_vec())).collect() }
 }
 
 /// What a key starts with up to its last separator; the whole space when it has none.
 pub(super) fn folder_of(key: &Key, separator: &Key) -> Key {
     let (bytes, separator) = (key.as_bytes(), separator.as_bytes());
-    let ends =
+    let last_end =
         (separator.len()..bytes.len()).rev().find(|end| bytes.get(..*end).is_some_and(|b| b.ends_with(separator)));
-    Key(ends.filter(|_| !separator.is_empty()).and_then(|end| bytes.get(..end)).unwrap_or_default().to_vec())
+    Key(last_end.filter(|_| !separator.is_empty()).and_then(|end| bytes.get(..end)).unwrap_or_default().to_vec())
 }
 
 /// The address of `place` on the page at `path`.
-pub(super) fn address(path: &str, place: &Place) -> String {
-    let query = place.query();
+pub(super) fn url(path: &str, location: &BrowserLocation) -> String {
+    let query = location.query();
     if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
 }
 
 /// Puts `place` on the page at `path` into the address bar and the tab's storage. A movement is no page to go back to.
-pub(super) fn remember(path: &str, place: &Place) {
+pub(super) fn store(path: &str, location: &BrowserLocation) {
     if let Ok(history) = window().history() {
         let state = history.state().unwrap_or_default();
-        let _ = history.replace_state_with_url(&state, "", Some(&address(path, place)));
+        let _ = history.replace_state_with_url(&state, "", Some(&url(path, location)));
     }
     if let Some(storage) = storage() {
-        let _ = storage.set_item(&stored_as(path), &place.query());
+        let _ = storage.set_item(&storage_key(path), &location.query());
     }
 }
 
 /// Where this tab was among the keys of the page at `path`.
-pub(super) fn remembered(path: &str) -> Option<Place> {
-    let query = storage()?.get_item(&stored_as(path)).ok()??;
-    (!query.is_empty()).then(|| Place::read(&query))
+pub(super) fn load_stored(path: &str) -> Option<BrowserLocation> {
+    let query = storage()?.get_item(&storage_key(path)).ok()??;
+    (!query.is_empty()).then(|| BrowserLocation::parse(&query))
 }
 
 fn storage() -> Option<web_sys::Storage> {
     window().session_storage().ok()?
 }
 
-fn stored_as(path: &str) -> String {
+fn storage_key(path: &str) -> String {
     format!("quorate.keys.{path}")
 }
 
@@ -129,44 +129,44 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_says_only_what_is_not_usual() {
-        assert_eq!(Place::default().query(), "");
-        let place = Place {
+    fn query_round_trips_and_omits_defaults() {
+        assert_eq!(BrowserLocation::default().query(), "");
+        let location = BrowserLocation {
             key: Some(Key::raw("/a b/ключ")),
             open: vec![Key::raw("/a b/")],
             separator: Key::raw(":"),
             flat: true,
             descending: true,
         };
-        let query = place.query();
+        let query = location.query();
         assert_eq!(query, "key=/a%20b/%D0%BA%D0%BB%D1%8E%D1%87&sep=:&flat=1&desc=1&open=/a%20b/");
-        assert_eq!(Place::read(&query), place);
+        assert_eq!(BrowserLocation::parse(&query), location);
     }
 
     #[test]
-    fn what_cannot_be_read_is_left_out() {
-        let place = Place::read("key=%ff&open=a%5Cq&sep=&other=1&open=b&flat=yes&%");
-        assert_eq!(place, Place { open: vec![Key::raw("b")], ..Place::default() });
+    fn ignores_invalid_parameters() {
+        let location = BrowserLocation::parse("key=%ff&open=a%5Cq&sep=&other=1&open=b&flat=yes&%");
+        assert_eq!(location, BrowserLocation { open: vec![Key::raw("b")], ..BrowserLocation::default() });
     }
 
     #[test]
-    fn a_link_stays_short_however_much_is_open() {
+    fn limits_the_query_length_with_many_open_folders() {
         let open = (0..100).map(|n| Key::raw(&format!("/{}/{n}/", "x".repeat(900)))).collect();
-        let query = Place { open, ..Place::default() }.query();
-        assert!(query.len() < QUERY_MAX + 100, "{}", query.len());
-        assert!(Place::read(&query).open.len() > 2);
+        let query = BrowserLocation { open, ..BrowserLocation::default() }.query();
+        assert!(query.len() < MAX_QUERY_BYTES + 100, "{}", query.len());
+        assert!(BrowserLocation::parse(&query).open.len() > 2);
     }
 
     #[test]
-    fn any_byte_of_a_key_goes_through_a_link() {
+    fn every_key_byte_round_trips_through_the_url() {
         for byte in 0..=u8::MAX {
-            let place = Place { key: Some(Key(vec![b'/', byte, b'x'])), ..Place::default() };
-            assert_eq!(Place::read(&place.query()), place, "{byte:02x}");
+            let location = BrowserLocation { key: Some(Key(vec![b'/', byte, b'x'])), ..BrowserLocation::default() };
+            assert_eq!(BrowserLocation::parse(&location.query()), location, "{byte:02x}");
         }
     }
 
     #[test]
-    fn a_key_lies_in_the_folder_of_its_last_separator() {
+    fn folder_ends_at_the_last_separator() {
         let folder = |key, separator| folder_of(&Key::raw(key), &Key::raw(separator)).to_string();
         assert_eq!(folder("/service/pg/leader", "/"), "/service/pg/");
         assert_eq!(folder("/service//", "/"), "/service/", "the key that ends with a separator lies in the one before");
@@ -176,15 +176,15 @@ mod tests {
     }
 
     #[test]
-    fn the_folders_above_a_key_are_those_that_the_list_has() {
-        let above = |key, separator| -> Vec<String> {
-            folders_above(&Key::raw(key), &Key::raw(separator)).iter().map(Key::to_string).collect()
+    fn ancestor_folders_match_the_tree_levels() {
+        let ancestors = |key, separator| -> Vec<String> {
+            ancestor_folders(&Key::raw(key), &Key::raw(separator)).iter().map(Key::to_string).collect()
         };
-        assert_eq!(above("/service/pg/leader", "/"), ["/service/", "/service/pg/"]);
-        assert_eq!(above("//double", "/"), ["//"]);
-        assert_eq!(above("/a/", "/"), ["/a/"], "a key that is spelt like a folder lies in it");
-        assert_eq!(above("/", "/"), Vec::<String>::new());
-        assert_eq!(above("a::b::c", "::"), ["a::", "a::b::"]);
-        assert_eq!(above("a/b", ""), Vec::<String>::new());
+        assert_eq!(ancestors("/service/pg/leader", "/"), ["/service/", "/service/pg/"]);
+        assert_eq!(ancestors("//double", "/"), ["//"]);
+        assert_eq!(ancestors("/a/", "/"), ["/a/"], "a key that is spelt like a folder lies in it");
+        assert_eq!(ancestors("/", "/"), Vec::<String>::new());
+        assert_eq!(ancestors("a::b::c", "::"), ["a::", "a::b::"]);
+        assert_eq!(ancestors("a/b", ""), Vec::<String>::new());
     }
 }

@@ -3,12 +3,12 @@
 //! itself is done by the console (`quorate_keys::merge`), not in the browser.
 
 use super::{
-    detail::Opened,
-    editor::{Draft, Lost, anyway, save},
+    detail::SelectedKey,
+    editor::{ValueDraft, WriteConflict, save, save_anyway_button},
 };
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         diff::diff_view,
         field::TextArea,
         icon::Icon,
@@ -19,68 +19,71 @@ use crate::{
     format, rpc,
 };
 use leptos::prelude::*;
-use quorate_domain::keys::{DiffQuery, Encoding, MergeQuery, Merged, Syntax, ValueDiff};
+use quorate_domain::keys::{DiffQuery, Encoding, MergeQuery, MergeResult, Syntax, ValueDiff};
 
 /// The three texts and the one that is to be.
-pub(super) fn merge(opened: Opened, draft: Draft, lost: Lost, task: Task) -> AnyView {
+pub(super) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteConflict, task: Task) -> AnyView {
     let base = draft.base.get_value();
     let mine = draft.text.get_untracked();
-    let revision = lost.revision;
-    let gone = lost.theirs.is_none();
+    let revision = conflict.revision;
+    let deleted = conflict.theirs.is_none();
     let diff = RwSignal::new(None::<ValueDiff>);
-    let asking = Task::new();
-    if !gone {
-        let (from, to) = (draft.seen.get_untracked(), Some(revision));
-        let query = DiffQuery { key: opened.name(), from, to, reveal: opened.revealed() };
-        asking.run(move || {
+    let diff_task = Task::new();
+    if !deleted {
+        let (from, to) = (draft.expected_revision.get_untracked(), Some(revision));
+        let query = DiffQuery { key: selected.name(), from, to, reveal: selected.revealed() };
+        diff_task.run(move || {
             let query = query.clone();
             async move {
-                let difference = rpc::keys::value_diff(opened.browser.cluster(), query).await?;
+                let difference = rpc::keys::value_diff(selected.browser.cluster(), query).await?;
                 let _ = diff.try_set(Some(difference));
                 Ok(())
             }
         });
     }
-    let theirs = lost.theirs.unwrap_or_default();
+    let theirs = conflict.theirs.unwrap_or_default();
     // Bytes have no lines that could be merged, and with what is gone there is nothing to merge.
-    let same = lost.encoding == draft.encoding;
-    let both = (!gone && same && draft.encoding == Encoding::Text)
-        .then(|| both(opened, draft, MergeQuery { base: base.clone(), mine: mine.clone(), theirs: theirs.clone() }));
+    let same_encoding = conflict.encoding == draft.encoding;
+    let merge_controls = (!deleted && same_encoding && draft.encoding == Encoding::Text).then(|| {
+        auto_merge(selected, draft, MergeQuery { base: base.clone(), mine: mine.clone(), theirs: theirs.clone() })
+    });
     // Text does not begin with bytes in base64; what both began with before still holds then.
-    let next_base = StoredValue::new(same.then(|| theirs.clone()));
-    let over = move |syntax: Syntax| {
-        draft.seen.set(revision);
+    let next_base = StoredValue::new(same_encoding.then(|| theirs.clone()));
+    let overwrite = move |syntax: Syntax| {
+        draft.expected_revision.set(revision);
         // Whoever is faster now began with theirs.
         if let Some(theirs) = next_base.get_value() {
             draft.base.set_value(theirs);
         }
-        save(opened, draft, task, syntax);
+        save(selected, draft, task, syntax);
     };
-    let checked = Callback::new(move |()| over(draft.checked()));
-    let unchecked = Callback::new(move |()| over(Syntax::Any));
-    let take = Callback::new(move |()| {
-        opened.draft.set(None);
-        opened.browser.changed(&opened.name());
+    let save_validated = Callback::new(move |()| overwrite(draft.selected_syntax()));
+    let save_unvalidated = Callback::new(move |()| overwrite(Syntax::Any));
+    let keep_theirs = Callback::new(move |()| {
+        selected.draft.set(None);
+        selected.browser.on_key_changed(&selected.name());
     });
-    let take = (!gone).then(|| view! { <Button label="Keep their version" on_press=take/> });
-    let unfit = memo(move || draft.text.with(|text| conflicts_left(text) > 0));
-    let wrong = task.field("value");
-    let anyway = move || if unfit.get() { None } else { anyway(draft, wrong, unchecked) };
-    let label = if gone { "Recreate key".to_owned() } else { format!("Overwrite rev {}", format::count(revision.0)) };
+    let keep_theirs = (!deleted).then(|| view! { <Button label="Keep their version" on_press=keep_theirs/> });
+    let has_conflicts = memo(move || draft.text.with(|text| count_conflicts(text) > 0));
+    let value_error = task.field_error("value");
+    let save_anyway =
+        move || if has_conflicts.get() { None } else { save_anyway_button(draft, value_error, save_unvalidated) };
+    let label =
+        if deleted { "Recreate key".to_owned() } else { format!("Overwrite rev {}", format::count(revision.0)) };
     view! {
         <div class="note tone-risk" role="alert">
             {Icon::Risk.view()}
             <div>
-                <p class="note-title">{lost_words(gone)}</p>
+                <p class="note-title">{conflict_title(deleted)}</p>
                 <p>"Your changes were not saved. Review the merged value below, then save it."</p>
             </div>
         </div>
         <div class="merge">
             {pane("Your version", mine)}
-            {pane(if same { "Their version" } else { "Their version (base64)" }, theirs)}
+            {pane(if same_encoding { "Their version" } else { "Their version (base64)" }, theirs)}
             {pane("Original", base)}
         </div>
-        <ProblemBox problem=asking.problem/>
+        <ProblemBox problem=diff_task.problem/>
         {move || diff.get().map(|diff| view! {
             <details class="merge-diff">
                 <summary>"Their changes"</summary>
@@ -88,13 +91,13 @@ pub(super) fn merge(opened: Opened, draft: Draft, lost: Lost, task: Task) -> Any
             </details>
         })}
         <div class="form key-form">
-            {both}
-            <TextArea label="Merged" name="merged" value=draft.text rows=12 error=wrong/>
-            <ProblemBox problem=task.general()/>
+            {merge_controls}
+            <TextArea label="Merged" name="merged" value=draft.text rows=12 error=value_error/>
+            <ProblemBox problem=task.general_error()/>
             <div class="form-actions key-actions">
-                <Button label=label look=Look::Primary busy=task.busy disabled=unfit on_press=checked/>
-                {move || anyway()}
-                {take}
+                <Button label=label variant=ButtonVariant::Primary busy=task.busy disabled=has_conflicts on_press=save_validated/>
+                {move || save_anyway()}
+                {keep_theirs}
             </div>
         </div>
     }
@@ -102,17 +105,17 @@ pub(super) fn merge(opened: Opened, draft: Draft, lost: Lost, task: Task) -> Any
 }
 
 /// Asks for both changes in one text, fills it in where nothing was typed meanwhile, and says what is left to do.
-fn both(opened: Opened, draft: Draft, query: MergeQuery) -> AnyView {
+fn auto_merge(selected: SelectedKey, draft: ValueDraft, query: MergeQuery) -> AnyView {
     let mine = StoredValue::new(query.mine.clone());
-    let merged = RwSignal::new(None::<Merged>);
+    let merged = RwSignal::new(None::<MergeResult>);
     let filled = RwSignal::new(false);
-    let asking = Task::new();
-    asking.run(move || {
+    let merge_task = Task::new();
+    merge_task.run(move || {
         let query = query.clone();
         async move {
-            let answer = rpc::keys::merge_values(opened.browser.cluster(), query).await?;
-            let text = answer.text.clone();
-            if merged.try_set(Some(answer)).is_some() {
+            let response = rpc::keys::merge_values(selected.browser.cluster(), query).await?;
+            let text = response.text.clone();
+            if merged.try_set(Some(response)).is_some() {
                 // The race was lost once more meanwhile: another merge is on the page.
                 return Ok(());
             }
@@ -124,10 +127,10 @@ fn both(opened: Opened, draft: Draft, query: MergeQuery) -> AnyView {
             Ok(())
         }
     });
-    let left = memo(move || draft.text.with(|text| conflicts_left(text)));
-    let words = memo(move || {
+    let remaining = memo(move || draft.text.with(|text| count_conflicts(text)));
+    let status = memo(move || {
         let conflicts = merged.with(|merged| merged.as_ref().map(|merged| merged.conflicts))?;
-        Some(merged_words(filled.get().then_some((conflicts, left.get()))))
+        Some(merge_status(filled.get().then_some((conflicts, remaining.get()))))
     });
     let fill = move |with_both: bool| {
         let text = match with_both {
@@ -139,44 +142,48 @@ fn both(opened: Opened, draft: Draft, query: MergeQuery) -> AnyView {
             filled.set(with_both);
         }
     };
-    let (with_both, with_mine) = (Callback::new(move |()| fill(true)), Callback::new(move |()| fill(false)));
-    let asked = memo(move || merged.with(Option::is_some));
+    let (with_both, use_mine) = (Callback::new(move |()| fill(true)), Callback::new(move |()| fill(false)));
+    let is_merged = memo(move || merged.with(Option::is_some));
     let buttons = move || {
-        asked.get().then(|| {
+        is_merged.get().then(|| {
             view! {
                 <div class="form-actions">
-                    <Button label="Use both changes" look=Look::Bare on_press=with_both/>
-                    <Button label="Use only my changes" look=Look::Bare on_press=with_mine/>
+                    <Button label="Use both changes" variant=ButtonVariant::Bare on_press=with_both/>
+                    <Button label="Use only my changes" variant=ButtonVariant::Bare on_press=use_mine/>
                 </div>
             }
             .boxed()
         })
     };
     view! {
-        <ProblemBox problem=asking.problem/>
-        <p role="status">{move || words.get()}</p>
+        <ProblemBox problem=merge_task.problem/>
+        <p role="status">{move || status.get()}</p>
         {move || buttons()}
     }
     .into_any()
 }
 
 /// Places of a text where it still says both, by the markers that are left in it.
-fn conflicts_left(text: &str) -> usize {
+fn count_conflicts(text: &str) -> usize {
     let (begins, ends) = text.lines().fold((0, 0), |(begins, ends), line| {
-        (begins + usize::from(line == Merged::BEGIN), ends + usize::from(line == Merged::END))
+        (
+            begins + usize::from(line == MergeResult::CONFLICT_START),
+            ends + usize::from(line == MergeResult::CONFLICT_END),
+        )
     });
     begins.max(ends)
 }
 
 /// What was filled in: both changes, with the conflicts that there were and those that are left, or mine only.
-fn merged_words(both: Option<(u32, usize)>) -> String {
-    match both {
+fn merge_status(conflicts: Option<(u32, usize)>) -> String {
+    match conflicts {
         None => "The text below is your version, without their changes.".to_owned(),
         Some((0, _)) => "Both changes were merged without conflicts. Review the result before you save.".to_owned(),
         Some((_, 0)) => "Both changes were merged. All conflicts are resolved.".to_owned(),
-        Some((_, left)) => {
-            let count = if left == 1 { "1 conflict remains".to_owned() } else { format!("{left} conflicts remain") };
-            let (begin, end) = (Merged::BEGIN, Merged::END);
+        Some((_, remaining)) => {
+            let count =
+                if remaining == 1 { "1 conflict remains".to_owned() } else { format!("{remaining} conflicts remain") };
+            let (begin, end) = (MergeResult::CONFLICT_START, MergeResult::CONFLICT_END);
             format!(
                 "Both changes were merged; {count}. Edit the text between “{begin}” and “{end}”, then delete \
                  the markers."
@@ -185,8 +192,8 @@ fn merged_words(both: Option<(u32, usize)>) -> String {
     }
 }
 
-fn lost_words(gone: bool) -> &'static str {
-    if gone {
+fn conflict_title(deleted: bool) -> &'static str {
+    if deleted {
         "This key was deleted while you were editing it"
     } else {
         "This key was modified while you were editing it"
@@ -209,32 +216,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_that_is_gone_is_not_called_changed() {
-        assert!(lost_words(true).contains("deleted"));
-        assert!(lost_words(false).contains("modified"));
+    fn conflict_title_distinguishes_deletion_from_modification() {
+        assert!(conflict_title(true).contains("deleted"));
+        assert!(conflict_title(false).contains("modified"));
     }
 
     #[test]
-    fn conflicts_are_left_until_their_last_marker_is_gone() {
-        let place = "<<<<<<< mine\n2\n=======\n3\n>>>>>>> theirs\n";
-        assert_eq!(conflicts_left(&format!("a\n{place}b\n{place}")), 2);
-        assert_eq!(conflicts_left("2\n=======\n3\n>>>>>>> theirs\n"), 1, "half a place is one");
-        assert_eq!(conflicts_left("2\nsaid <<<<<<< mine\n=======\n"), 0);
+    fn conflict_counts_until_both_markers_are_removed() {
+        let conflict_block = "<<<<<<< mine\n2\n=======\n3\n>>>>>>> theirs\n";
+        assert_eq!(count_conflicts(&format!("a\n{conflict_block}b\n{conflict_block}")), 2);
+        assert_eq!(count_conflicts("2\n=======\n3\n>>>>>>> theirs\n"), 1, "half a place is one");
+        assert_eq!(count_conflicts("2\nsaid <<<<<<< mine\n=======\n"), 0);
     }
 
     #[test]
-    fn what_still_says_both_is_not_saved() {
+    fn detects_conflict_markers_in_json() {
         let merged = "{\n<<<<<<< mine\n\"a\": 1\n=======\n\"a\": 2\n>>>>>>> theirs\n}";
-        assert_eq!(conflicts_left(merged), 1);
-        assert_eq!(conflicts_left("{\n\"a\": 2\n}"), 0);
+        assert_eq!(count_conflicts(merged), 1);
+        assert_eq!(count_conflicts("{\n\"a\": 2\n}"), 0);
     }
 
     #[test]
-    fn what_was_filled_in_is_said_with_what_is_left_to_do() {
-        assert!(merged_words(None).contains("without their changes"));
-        assert!(merged_words(Some((0, 0))).contains("without conflicts"));
-        assert!(merged_words(Some((2, 1))).contains("1 conflict remains"));
-        assert!(merged_words(Some((2, 2))).contains("2 conflicts remain."));
-        assert!(merged_words(Some((2, 0))).contains("All conflicts are resolved"));
+    fn merge_status_reports_remaining_conflicts() {
+        assert!(merge_status(None).contains("without their changes"));
+        assert!(merge_status(Some((0, 0))).contains("without conflicts"));
+        assert!(merge_status(Some((2, 1))).contains("1 conflict remains"));
+        assert!(merge_status(Some((2, 2))).contains("2 conflicts remain."));
+        assert!(merge_status(Some((2, 0))).contains("All conflicts are resolved"));
     }
 }

@@ -1,12 +1,12 @@
 //! The dialog that renames or copies a key. Invariant: the new name must not be there yet, and a rename is one transaction.
 
 use super::{
-    detail::Opened,
-    new_key::{KEY_HINT, typed_key},
+    detail::SelectedKey,
+    new_key::{KEY_HINT, parse_key},
 };
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         dialog::Dialog,
         field::{CheckBox, Field},
         problem::ProblemBox,
@@ -22,25 +22,30 @@ use quorate_domain::{
 };
 
 /// The dialog.
-pub(super) fn dialog(opened: Opened, open: RwSignal<bool>) -> AnyView {
-    view! { <Dialog open=open title="Rename or copy">{move || form(opened, open)}</Dialog> }.boxed()
+pub(super) fn dialog(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
+    view! { <Dialog open=open title="Rename or copy">{move || form(selected, open)}</Dialog> }.boxed()
 }
 
-fn form(opened: Opened, open: RwSignal<bool>) -> AnyView {
-    let from = opened.name();
-    let shown = from.to_string();
-    let name = RwSignal::new(shown.clone());
+fn form(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
+    let from = selected.name();
+    let source_name = from.to_string();
+    let name = RwSignal::new(source_name.clone());
     // Whoever may not delete can copy only.
-    let delete = opened.may(Action::DeleteKeys);
-    let keep = RwSignal::new(!delete);
+    let can_delete = selected.may(Action::DeleteKeys);
+    let keep = RwSignal::new(!can_delete);
     let task = Task::new();
     let submit = move |event: ev::SubmitEvent| {
         event.prevent_default();
-        let typed = typed_key("to", &name.get_untracked());
-        match typed.and_then(|to| opened.browser.rights.check(Action::WriteKeys, &to, "to").map(|()| to)) {
+        let parsed = parse_key("to", &name.get_untracked());
+        match parsed.and_then(|to| selected.browser.permissions.check(Action::WriteKeys, &to, "to").map(|()| to)) {
             Ok(to) => {
-                let asked = MoveKey { from: opened.name(), seen: opened.seen(), to, keep: keep.get_untracked() };
-                go(opened, asked, open, task);
+                let request = MoveKey {
+                    from: selected.name(),
+                    expected_revision: selected.expected_revision(),
+                    to,
+                    keep: keep.get_untracked(),
+                };
+                send_move(selected, request, open, task);
             }
             Err(problem) => task.problem.set(Some(problem)),
         }
@@ -49,12 +54,12 @@ fn form(opened: Opened, open: RwSignal<bool>) -> AnyView {
     let cancel = Callback::new(move |()| open.set(false));
     view! {
         <form class="form" on:submit=submit>
-            <p>"Source: "<bdi><code>{shown}</code></bdi>". The new key uses the same lease."</p>
-            <Field label="New name" name="to" value=name mono=true hint=KEY_HINT error=task.field("to")/>
-            <CheckBox label="Keep the original key" name="keep" value=keep disabled=Signal::stored(!delete)/>
-            <ProblemBox problem=task.general()/>
+            <p>"Source: "<bdi><code>{source_name}</code></bdi>". The new key uses the same lease."</p>
+            <Field label="New name" name="to" value=name mono=true hint=KEY_HINT error=task.field_error("to")/>
+            <CheckBox label="Keep the original key" name="keep" value=keep disabled=Signal::stored(!can_delete)/>
+            <ProblemBox problem=task.general_error()/>
             <div class="form-actions">
-                <Button label=label look=Look::Primary submit=true busy=task.busy/>
+                <Button label=label variant=ButtonVariant::Primary submit=true busy=task.busy/>
                 <Button label="Cancel" on_press=cancel/>
             </div>
         </form>
@@ -62,27 +67,27 @@ fn form(opened: Opened, open: RwSignal<bool>) -> AnyView {
     .boxed()
 }
 
-fn go(opened: Opened, asked: MoveKey, open: RwSignal<bool>, task: Task) {
+fn send_move(selected: SelectedKey, request: MoveKey, open: RwSignal<bool>, task: Task) {
     task.run(move || {
-        let asked = asked.clone();
+        let request = request.clone();
         async move {
-            let (from, to, keep) = (asked.from.clone(), asked.to.clone(), asked.keep);
-            let answer = rpc::keys::move_key(opened.browser.cluster(), asked).await?;
-            if answer.outcome == EditOutcome::Lost {
+            let (from, to, keep) = (request.from.clone(), request.to.clone(), request.keep);
+            let response = rpc::keys::move_key(selected.browser.cluster(), request).await?;
+            if response.outcome == EditOutcome::Conflict {
                 let problem =
                     Problem::new(ProblemKind::Conflict, "The new key already exists, or the original key was modified");
                 return Err(problem
                     .with_detail("Nothing was written. Refresh the key, or enter a different name.")
                     .into());
             }
-            let browser = opened.browser;
-            let done = if keep { "copied to" } else { "renamed to" };
+            let browser = selected.browser;
+            let verb = if keep { "copied to" } else { "renamed to" };
             let _ = open.try_set(false);
-            if opened.is_shown() {
-                browser.go(Some(to.clone()));
+            if selected.is_shown() {
+                browser.force_select(Some(to.clone()));
             }
-            opened.done(&from, format!("{from} was {done} {to}."), &answer);
-            browser.changed(&to);
+            selected.on_edited(&from, format!("{from} was {verb} {to}."), &response);
+            browser.on_key_changed(&to);
             Ok(())
         }
     });

@@ -2,7 +2,7 @@
 //! below is two empty boxes; their heights are attributes of an image, because the content security policy forbids styles in
 //! HTML. The focus stays on the list (`aria-activedescendant`): the row that is meant may not be in the page.
 
-use super::tree::{Move, Row, What};
+use super::tree::{NavKey, Row, RowKind};
 use crate::{
     components::{icon::Icon, keyed::keyed},
     data::{Boxed, memo},
@@ -12,130 +12,131 @@ use leptos::{attr::custom::custom_attribute, ev, html, prelude::*};
 use std::{ops::Range, sync::Arc};
 
 /// Height of a row in CSS pixels; `_keys.scss` has it, too.
-const ROW: usize = 28;
+const ROW_HEIGHT: usize = 28;
 /// Rows in the page beyond those in sight, on each side.
-const MARGIN: usize = 16;
+const OVERSCAN_ROWS: usize = 16;
 /// The window moves by so many rows, so that a small movement of the wheel renders nothing.
-const BLOCK: usize = 8;
+const WINDOW_STEP: usize = 8;
 /// Height that is assumed until the browser says.
-const FIRST_HEIGHT: usize = 640;
+const DEFAULT_HEIGHT: usize = 640;
 /// Characters that stay in sight at the end of a name that is cut.
-const TAIL: usize = 14;
+const TAIL_CHARS: usize = 14;
 
 /// Which of `count` rows are in the page, when `scroll` pixels are above a view of `height`.
-fn window_of(scroll: usize, height: usize, count: usize) -> Range<usize> {
-    let first = (scroll / ROW).saturating_sub(MARGIN) / BLOCK * BLOCK;
-    let last = (scroll + height).div_ceil(ROW) + MARGIN;
-    let end = last.div_ceil(BLOCK) * BLOCK;
+fn rendered_range(scroll: usize, height: usize, count: usize) -> Range<usize> {
+    let first = (scroll / ROW_HEIGHT).saturating_sub(OVERSCAN_ROWS) / WINDOW_STEP * WINDOW_STEP;
+    let last = (scroll + height).div_ceil(ROW_HEIGHT) + OVERSCAN_ROWS;
+    let end = last.div_ceil(WINDOW_STEP) * WINDOW_STEP;
     first.min(count)..end.min(count)
 }
 
 /// Where a view of `height` must be so that row `at` is whole in sight; none if it is.
-fn scroll_to(at: usize, scroll: usize, height: usize) -> Option<usize> {
-    let top = at * ROW;
+fn scroll_to(index: usize, scroll: usize, height: usize) -> Option<usize> {
+    let top = index * ROW_HEIGHT;
     if top < scroll {
         Some(top)
-    } else if top + ROW > scroll + height {
-        Some((top + ROW).saturating_sub(height))
+    } else if top + ROW_HEIGHT > scroll + height {
+        Some((top + ROW_HEIGHT).saturating_sub(height))
     } else {
         None
     }
 }
 
 /// A name in two parts; the first one is cut where there is no room.
-fn halves(label: &str) -> (String, String) {
+fn split_name(label: &str) -> (String, String) {
     let count = label.chars().count();
-    if count <= TAIL * 2 {
+    if count <= TAIL_CHARS * 2 {
         return (label.to_owned(), String::new());
     }
-    (label.chars().take(count - TAIL).collect(), label.chars().skip(count - TAIL).collect())
+    (label.chars().take(count - TAIL_CHARS).collect(), label.chars().skip(count - TAIL_CHARS).collect())
 }
 
 /// What fills the list.
 #[derive(Clone)]
-pub(super) struct Source {
+pub(super) struct RowSource {
     /// How many rows there are.
     pub(super) count: Signal<usize>,
     /// Some of them; may read signals.
     pub(super) rows: Arc<dyn Fn(Range<usize>) -> Vec<Row> + Send + Sync>,
     /// Name of the key that is shown beside.
-    pub(super) chosen: Signal<Option<quorate_domain::keys::Key>>,
+    pub(super) selected_key: Signal<Option<quorate_domain::keys::Key>>,
 }
 
 /// What the list tells.
 #[derive(Clone, Copy)]
-pub(super) struct Heard {
+pub(super) struct ListHandlers {
     /// A row was pressed.
-    pub(super) press: Callback<usize>,
+    pub(super) on_click: Callback<usize>,
     /// The keyboard wants this, at the row that is meant.
-    pub(super) step: Callback<(usize, Move)>,
+    pub(super) on_key: Callback<(usize, NavKey)>,
     /// These rows are in the page now.
-    pub(super) seen: Callback<Vec<Row>>,
+    pub(super) on_rendered: Callback<Vec<Row>>,
 }
 
 /// The list. `active` is the row that the keyboard is at.
-pub(super) fn list(label: &'static str, source: Source, active: RwSignal<usize>, heard: Heard) -> AnyView {
+pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usize>, handlers: ListHandlers) -> AnyView {
     let element = NodeRef::<html::Div>::new();
-    let (scroll, height) = (RwSignal::new(0_usize), RwSignal::new(FIRST_HEIGHT));
+    let (scroll, height) = (RwSignal::new(0_usize), RwSignal::new(DEFAULT_HEIGHT));
     let measure = move || {
         if let Some(element) = element.get_untracked() {
             scroll.set(usize::try_from(element.scroll_top()).unwrap_or_default());
-            height.set(usize::try_from(element.client_height()).unwrap_or(FIRST_HEIGHT).max(ROW));
+            height.set(usize::try_from(element.client_height()).unwrap_or(DEFAULT_HEIGHT).max(ROW_HEIGHT));
         }
     };
     let count = source.count;
     // No row is ever looked at for its size, and nothing is read of the page right after it was changed: that would lay it out at
     // once, in the middle of the work. A list that becomes shorter than the place in it tells by a scroll event.
     let window = memo(move || {
-        let range = window_of(scroll.get(), height.get(), count.get());
+        let range = rendered_range(scroll.get(), height.get(), count.get());
         (range.start, range.end)
     });
-    let read = Arc::clone(&source.rows);
-    let shown = memo(move || {
+    let rows_in = Arc::clone(&source.rows);
+    let visible = memo(move || {
         let (start, end) = window.get();
-        read(start..end)
+        rows_in(start..end)
     });
     Effect::new(move |_| {
         element.track();
         measure();
     });
     Effect::new(move |_| {
-        heard.seen.try_run(shown.get());
+        handlers.on_rendered.try_run(visible.get());
     });
-    Effect::new(move |first: Option<()>| {
-        let at = active.get();
-        let wanted = scroll_to(at, scroll.get_untracked(), height.get_untracked());
-        if let (Some(_), Some(top), Some(element)) = (first, wanted, element.get_untracked()) {
+    Effect::new(move |previous_run: Option<()>| {
+        let index = active.get();
+        let target = scroll_to(index, scroll.get_untracked(), height.get_untracked());
+        if let (Some(_), Some(top), Some(element)) = (previous_run, target, element.get_untracked()) {
             element.set_scroll_top(i32::try_from(top).unwrap_or(i32::MAX));
         }
     });
     let keydown = move |event: ev::KeyboardEvent| {
-        let plain = !(event.ctrl_key() || event.meta_key() || event.alt_key());
-        if let Some(wanted) = Move::of(&event.key()).filter(|_| plain) {
+        let no_modifier = !(event.ctrl_key() || event.meta_key() || event.alt_key());
+        if let Some(target) = NavKey::from_key(&event.key()).filter(|_| no_modifier) {
             event.prevent_default();
-            heard.step.try_run((active.get_untracked(), wanted));
+            handlers.on_key.try_run((active.get_untracked(), target));
         }
     };
-    let meant = move || {
+    let active_id = move || {
         let (start, end) = window.get();
-        let at = active.get();
-        (start..end).contains(&at).then(|| row_id(label, at))
+        let index = active.get();
+        (start..end).contains(&index).then(|| row_id(label, index))
     };
-    let full = memo(move || {
-        let at = active.get();
-        shown.with(|rows| rows.iter().find(|row| row.index == at && row.is_entry()).map(|row| row.name.to_string()))
+    let full_name = memo(move || {
+        let index = active.get();
+        visible
+            .with(|rows| rows.iter().find(|row| row.index == index && row.is_entry()).map(|row| row.name.to_string()))
     });
-    let above = move || (window.get().0 * ROW).to_string();
-    let below = move || (count.get().saturating_sub(window.get().1) * ROW).to_string();
-    let chosen = source.chosen;
-    let drawn = move || {
-        let (at, chosen) = (active.get(), chosen.get());
-        let drawn = |row: Row| Drawn {
-            active: row.index == at,
-            selected: row.what == What::Key && chosen.as_ref() == Some(&row.name),
+    let above = move || (window.get().0 * ROW_HEIGHT).to_string();
+    let below = move || (count.get().saturating_sub(window.get().1) * ROW_HEIGHT).to_string();
+    let selected_key = source.selected_key;
+    let rendered = move || {
+        let (index, selected_key) = (active.get(), selected_key.get());
+        let rendered = |row: Row| RenderedRow {
+            active: row.index == index,
+            selected: row.kind == RowKind::Key && selected_key.as_ref() == Some(&row.name),
             row,
         };
-        shown.get().into_iter().map(drawn).collect::<Vec<_>>()
+        visible.get().into_iter().map(rendered).collect::<Vec<_>>()
     };
     view! {
         <div
@@ -144,21 +145,21 @@ pub(super) fn list(label: &'static str, source: Source, active: RwSignal<usize>,
             role="tree"
             aria-label=label
             tabindex="0"
-            aria-activedescendant=meant
+            aria-activedescendant=active_id
             on:scroll=move |_| measure()
             on:keydown=keydown
         >
-            {gap(above)}
-            {keyed(drawn, identity, move |drawn| row_view(label, drawn, heard.press))}
-            {gap(below)}
+            {spacer(above)}
+            {keyed(rendered, render_key, move |rendered| row_view(label, rendered, handlers.on_click))}
+            {spacer(below)}
         </div>
-        <p class="key-full"><bdi>{move || full.get()}</bdi></p>
+        <p class="key-full"><bdi>{move || full_name.get()}</bdi></p>
     }
     .boxed()
 }
 
 /// Room for rows that are not in the page.
-fn gap(height: impl Fn() -> String + Send + Sync + 'static) -> AnyView {
+fn spacer(height: impl Fn() -> String + Send + Sync + 'static) -> AnyView {
     view! { <svg class="key-gap" width="1" height={move || height()} aria-hidden="true" focusable="false"></svg> }
         .boxed()
 }
@@ -169,30 +170,30 @@ fn row_id(list: &str, index: usize) -> String {
 }
 
 /// A row as it is drawn. Nothing in it is reactive: a screen of rows comes and goes with every turn of the wheel.
-struct Drawn {
+struct RenderedRow {
     row: Row,
     active: bool,
     selected: bool,
 }
 
 /// Changes when anything of a row does: rows are made anew, not patched.
-fn identity(drawn: &Drawn) -> String {
-    let Drawn { row, active, selected } = drawn;
-    let Row { index, what, name, depth, keys, size, note, position, .. } = row;
-    format!("{index} {active} {selected} {what:?} {depth} {keys:?} {size:?} {position:?} {note} {name}")
+fn render_key(rendered: &RenderedRow) -> String {
+    let RenderedRow { row, active, selected } = rendered;
+    let Row { index, kind, name, depth, keys, size, note, position, .. } = row;
+    format!("{index} {active} {selected} {kind:?} {depth} {keys:?} {size:?} {position:?} {note} {name}")
 }
 
-fn row_view(list: &'static str, drawn: &Drawn, press: Callback<usize>) -> AnyView {
-    let Drawn { row, active, selected } = drawn;
+fn row_view(list: &'static str, rendered: &RenderedRow, on_click: Callback<usize>) -> AnyView {
+    let RenderedRow { row, active, selected } = rendered;
     let index = row.index;
-    let expanded = match row.what {
-        What::Folder(open) => Some(open.to_string()),
+    let expanded = match row.kind {
+        RowKind::Folder(open) => Some(open.to_string()),
         _ => None,
     };
-    let (position, of) = row.position;
-    let size = of.map_or_else(|| "-1".to_owned(), |of| of.to_string());
-    let at = if *active { " key-active" } else { "" };
-    let class = format!("key-row key-depth-{}{at}", row.depth.min(16));
+    let (position, sibling_count) = row.position;
+    let size = sibling_count.map_or_else(|| "-1".to_owned(), |sibling_count| sibling_count.to_string());
+    let active_class = if *active { " key-active" } else { "" };
+    let class = format!("key-row key-depth-{}{active_class}", row.depth.min(16));
     view! {
         <div
             class=class
@@ -204,7 +205,7 @@ fn row_view(list: &'static str, drawn: &Drawn, press: Callback<usize>) -> AnyVie
             aria-setsize=size
             aria-expanded=expanded
             aria-selected=selected.to_string()
-            on:click=move |_| { press.try_run(index); }
+            on:click=move |_| { on_click.try_run(index); }
         >
             <span class="key-twist"></span>
             {content(row)}
@@ -214,24 +215,24 @@ fn row_view(list: &'static str, drawn: &Drawn, press: Callback<usize>) -> AnyVie
 }
 
 fn content(row: &Row) -> AnyView {
-    match &row.what {
-        What::More => view! { <span class="muted">"More…"</span> }.boxed(),
-        What::Busy => view! { <span class="muted">"Loading…"</span> }.boxed(),
-        What::Nothing => view! { <span class="muted">"No keys"</span> }.boxed(),
-        What::Failed(why) => {
-            let words = format!("{why}. Select to retry");
-            view! { <span class="key-failed tone-bad">{Icon::Bad.view()}<span>{words}</span></span> }.boxed()
+    match &row.kind {
+        RowKind::More => view! { <span class="muted">"More…"</span> }.boxed(),
+        RowKind::Loading => view! { <span class="muted">"Loading…"</span> }.boxed(),
+        RowKind::Empty => view! { <span class="muted">"No keys"</span> }.boxed(),
+        RowKind::Failed(reason) => {
+            let message = format!("{reason}. Select to retry");
+            view! { <span class="key-failed tone-bad">{Icon::Bad.view()}<span>{message}</span></span> }.boxed()
         }
-        What::Folder(_) | What::Key => entry(row),
+        RowKind::Folder(_) | RowKind::Key => entry(row),
     }
 }
 
 fn entry(row: &Row) -> AnyView {
-    let (head, tail) = halves(&row.label);
+    let (head, tail) = split_name(&row.label);
     let tail = (!tail.is_empty()).then(|| view! { <span class="key-tail">{tail}</span> }.boxed());
-    let number = match (&row.what, row.keys, row.size) {
-        (What::Folder(_), Some(keys), _) => format::count(keys),
-        (What::Folder(_), None, _) => String::new(),
+    let number = match (&row.kind, row.keys, row.size) {
+        (RowKind::Folder(_), Some(keys), _) => format::count(keys),
+        (RowKind::Folder(_), None, _) => String::new(),
         (_, _, Some(size)) => format::bytes(size),
         (_, _, None) => "–".to_owned(),
     };
@@ -252,27 +253,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_holds_what_is_in_sight_and_some_more() {
-        assert_eq!(window_of(0, 280, 100_000), 0..32);
-        assert_eq!(window_of(28 * 1000, 280, 100_000), 984..1032);
-        assert_eq!(window_of(28 * 99_990, 280, 100_000), 99_968..100_000);
-        assert_eq!(window_of(0, 280, 3), 0..3);
-        assert_eq!(window_of(28 * 500, 280, 3), 3..3, "the list became shorter than the place in it");
-        assert_eq!(window_of(28 * 1001, 280, 100_000), window_of(28 * 1000, 280, 100_000), "a notch renders nothing");
+    fn renders_the_visible_rows_plus_overscan() {
+        assert_eq!(rendered_range(0, 280, 100_000), 0..32);
+        assert_eq!(rendered_range(28 * 1000, 280, 100_000), 984..1032);
+        assert_eq!(rendered_range(28 * 99_990, 280, 100_000), 99_968..100_000);
+        assert_eq!(rendered_range(0, 280, 3), 0..3);
+        assert_eq!(rendered_range(28 * 500, 280, 3), 3..3, "the list became shorter than the place in it");
+        assert_eq!(
+            rendered_range(28 * 1001, 280, 100_000),
+            rendered_range(28 * 1000, 280, 100_000),
+            "a notch renders nothing"
+        );
     }
 
     #[test]
-    fn a_row_that_the_keyboard_goes_to_comes_into_sight() {
+    fn scrolls_the_active_row_into_view() {
         assert_eq!(scroll_to(3, 0, 280), None);
         assert_eq!(scroll_to(10, 0, 280), Some(28));
         assert_eq!(scroll_to(10, 28 * 50, 280), Some(280));
     }
 
     #[test]
-    fn a_long_name_keeps_its_end_whatever_its_letters_are() {
-        assert_eq!(halves("short"), ("short".into(), String::new()));
-        let (head, tail) = halves(&"ключ/🔑".repeat(10));
-        assert_eq!(tail.chars().count(), TAIL);
+    fn split_name_keeps_the_tail_of_multibyte_names() {
+        assert_eq!(split_name("short"), ("short".into(), String::new()));
+        let (head, tail) = split_name(&"ключ/🔑".repeat(10));
+        assert_eq!(tail.chars().count(), TAIL_CHARS);
         assert_eq!(head + &tail, "ключ/🔑".repeat(10));
     }
 }

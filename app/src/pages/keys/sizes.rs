@@ -1,10 +1,10 @@
 //! Measuring values. Invariant: sizes are known only where they were seen, and it is said when that was; a scan reads values in
 //! pieces, can be stopped between them, and asks before it reads very many.
 
-use super::{browser::Browser, reading::Reading};
+use super::{browser::KeyBrowser, scan_progress::ScanProgress};
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         problem::ProblemBox,
         task::Task,
         time,
@@ -17,23 +17,23 @@ use quorate_domain::keys::Key;
 
 /// A scan of the values in a folder, or of all.
 #[derive(Clone, Copy)]
-pub(super) struct Scan {
-    browser: Browser,
+pub(super) struct SizeScan {
+    browser: KeyBrowser,
     folder: RwSignal<Key>,
-    reading: RwSignal<Reading>,
+    progress: RwSignal<ScanProgress>,
     /// Where it goes on; none before it began and after its end.
     next: RwSignal<Option<Key>>,
     stopped: RwSignal<bool>,
     task: Task,
 }
 
-impl Scan {
+impl SizeScan {
     /// Nothing is measured.
-    pub(super) fn new(browser: Browser) -> Self {
+    pub(super) fn new(browser: KeyBrowser) -> Self {
         Self {
             browser,
             folder: RwSignal::new(Key::default()),
-            reading: RwSignal::new(Reading::default()),
+            progress: RwSignal::new(ScanProgress::default()),
             next: RwSignal::new(None),
             stopped: RwSignal::new(false),
             task: Task::new(),
@@ -41,35 +41,35 @@ impl Scan {
     }
 
     /// Measures the values below `folder` from its beginning.
-    pub(super) fn begin(self, folder: Key) {
+    pub(super) fn start(self, folder: Key) {
         if self.task.busy.get_untracked() {
             return;
         }
         self.folder.set(folder);
         self.next.set(None);
-        self.reading.set(Reading::default());
-        self.go_on();
+        self.progress.set(ScanProgress::default());
+        self.resume();
     }
 
-    fn go_on(self) {
+    fn resume(self) {
         self.stopped.set(false);
-        self.reading.update(Reading::go_on);
+        self.progress.update(ScanProgress::resume);
         self.task.run(move || async move {
             // The page may be gone at any answer.
             while let (Some(folder), Some(after)) = (self.folder.try_get_untracked(), self.next.try_get_untracked()) {
                 let page = rpc::keys::scan_key_sizes(self.browser.cluster(), folder, after).await?;
-                let spent = self.reading.try_update(|reading| {
-                    reading.take(&page);
-                    reading.is_spent()
+                let spent = self.progress.try_update(|progress| {
+                    progress.add_page(&page);
+                    progress.is_budget_spent()
                 });
-                let more = page.next.is_some();
+                let has_more = page.next.is_some();
                 let _ = self.next.try_set(page.next);
-                if !more || spent != Some(false) || self.stopped.try_get_untracked() != Some(false) {
+                if !has_more || spent != Some(false) || self.stopped.try_get_untracked() != Some(false) {
                     break;
                 }
             }
             if self.stopped.try_get_untracked().is_some() {
-                self.browser.restart();
+                self.browser.reload();
             }
             Ok(())
         });
@@ -77,27 +77,31 @@ impl Scan {
 
     /// How far it is, or how old what is known is. Offered to whoever may read values: the scan does.
     pub(super) fn view(self) -> AnyView {
-        if !self.browser.rights.values {
+        if !self.browser.permissions.can_read_values {
             return ().into_any();
         }
         // Each answer changes where it goes on; the button under somebody's finger stays.
-        let (busy, rest) = (self.task.busy, memo(move || self.next.with(Option::is_some)));
-        let told = move || match (busy.get() || rest.get(), self.browser.index.with(|index| index.sizes_at)) {
-            (true, _) => self.folder.with(|folder| measured(folder, &self.reading.get(), busy.get())).into_any(),
+        let (busy, has_more) = (self.task.busy, memo(move || self.next.with(Option::is_some)));
+        let status = move || match (busy.get() || has_more.get(), self.browser.index.with(|index| index.sizes_at)) {
+            (true, _) => self.folder.with(|folder| scan_status(folder, &self.progress.get(), busy.get())).into_any(),
             (false, Some(at)) => view! { "Sizes scanned "{time::ago(at)} }.into_any(),
             (false, None) => "Some sizes have not been scanned".into_any(),
         };
-        let start = Callback::new(move |()| self.begin(Key::default()));
-        let go_on = Callback::new(move |()| self.go_on());
+        let start = Callback::new(move |()| self.start(Key::default()));
+        let resume = Callback::new(move |()| self.resume());
         let stop = Callback::new(move |()| self.stopped.set(true));
-        let button = move || match (busy.get(), rest.get()) {
-            (true, _) => view! { <Button label="Stop" look=Look::Bare on_press=stop/> }.into_any(),
-            (false, true) => view! { <Button label="Continue" look=Look::Bare on_press=go_on/> }.into_any(),
-            (false, false) => view! { <Button label="Scan sizes" look=Look::Bare on_press=start/> }.into_any(),
+        let button = move || match (busy.get(), has_more.get()) {
+            (true, _) => view! { <Button label="Stop" variant=ButtonVariant::Bare on_press=stop/> }.into_any(),
+            (false, true) => {
+                view! { <Button label="Continue" variant=ButtonVariant::Bare on_press=resume/> }.into_any()
+            }
+            (false, false) => {
+                view! { <Button label="Scan sizes" variant=ButtonVariant::Bare on_press=start/> }.into_any()
+            }
         };
         view! {
             <div class="keys-sizes">
-                <span class="muted">{move || told()}</span>
+                <span class="muted">{move || status()}</span>
                 {move || button()}
             </div>
             <ProblemBox problem=self.task.problem/>
@@ -107,10 +111,10 @@ impl Scan {
 }
 
 /// `Measured 12 000 of 1 002 341 keys, 48 MiB read, in /app/`.
-fn measured(folder: &Key, reading: &Reading, busy: bool) -> String {
-    let place = if folder.is_empty() { String::new() } else { format!(", in {folder}") };
-    let rest = if busy { "" } else { " · incomplete" };
-    format!("Scanned {}{place}{rest}", reading.words())
+fn scan_status(folder: &Key, progress: &ScanProgress, busy: bool) -> String {
+    let scope = if folder.is_empty() { String::new() } else { format!(", in {folder}") };
+    let incomplete = if busy { "" } else { " · incomplete" };
+    format!("Scanned {}{scope}{incomplete}", progress.summary())
 }
 
 #[cfg(test)]
@@ -118,9 +122,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scan_says_how_far_it_is_and_where() {
-        let reading = Reading::default();
-        assert_eq!(measured(&Key::default(), &reading, true), "Scanned 0 keys");
-        assert_eq!(measured(&Key::raw("/app/"), &reading, false), "Scanned 0 keys, in /app/ · incomplete");
+    fn scan_status_shows_the_progress_and_folder() {
+        let progress = ScanProgress::default();
+        assert_eq!(scan_status(&Key::default(), &progress, true), "Scanned 0 keys");
+        assert_eq!(scan_status(&Key::raw("/app/"), &progress, false), "Scanned 0 keys, in /app/ · incomplete");
     }
 }

@@ -6,14 +6,14 @@ mod patch;
 
 use quorate_domain::{
     Problem,
+    json_u64::JsonU64,
     keys::{Key, KeyEntry, KeyPage},
-    wide::Wide,
 };
 use std::ops::Range;
 
 /// How the reading of a level stands.
 #[derive(Clone, Debug, PartialEq)]
-enum Reading {
+enum LoadState {
     Idle,
     Busy,
     Failed(String),
@@ -26,14 +26,14 @@ struct Level {
     open: bool,
     entries: Vec<KeyEntry>,
     next: Option<Key>,
-    revision: Option<Wide>,
-    keys: Option<Wide>,
-    reading: Reading,
+    revision: Option<JsonU64>,
+    keys: Option<JsonU64>,
+    load_state: LoadState,
 }
 
 /// Where a row comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Spot {
+struct RowRef {
     level: usize,
     /// None for the row that stands for what was not read yet.
     entry: Option<usize>,
@@ -42,7 +42,7 @@ struct Spot {
 
 /// What a row is.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum What {
+pub(super) enum RowKind {
     /// A folder, and whether it is open.
     Folder(bool),
     /// A key.
@@ -50,11 +50,11 @@ pub(super) enum What {
     /// More of a level is there.
     More,
     /// More is being read.
-    Busy,
+    Loading,
     /// It could not be read.
     Failed(String),
     /// A folder without keys.
-    Nothing,
+    Empty,
 }
 
 /// One row as it is shown.
@@ -62,7 +62,7 @@ pub(super) enum What {
 pub(super) struct Row {
     /// Its place among all rows.
     pub(super) index: usize,
-    pub(super) what: What,
+    pub(super) kind: RowKind,
     /// The key; of a folder and of a row that stands for more, the prefix.
     pub(super) name: Key,
     /// The part of the name that its folder does not say.
@@ -82,27 +82,27 @@ pub(super) struct Row {
 impl Row {
     /// Whether it can be chosen or opened.
     pub(super) fn is_entry(&self) -> bool {
-        matches!(self.what, What::Folder(_) | What::Key)
+        matches!(self.kind, RowKind::Folder(_) | RowKind::Key)
     }
 }
 
 /// What a keyboard wants of the rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Move {
+pub(super) enum NavKey {
     Up,
     Down,
     PageUp,
     PageDown,
     First,
     Last,
-    In,
-    Out,
+    Right,
+    Left,
     Enter,
 }
 
-impl Move {
+impl NavKey {
     /// Of a key of the keyboard.
-    pub(super) fn of(key: &str) -> Option<Self> {
+    pub(super) fn from_key(key: &str) -> Option<Self> {
         Some(match key {
             "ArrowUp" => Self::Up,
             "ArrowDown" => Self::Down,
@@ -110,8 +110,8 @@ impl Move {
             "PageDown" => Self::PageDown,
             "Home" => Self::First,
             "End" => Self::Last,
-            "ArrowRight" => Self::In,
-            "ArrowLeft" => Self::Out,
+            "ArrowRight" => Self::Right,
+            "ArrowLeft" => Self::Left,
             "Enter" | " " => Self::Enter,
             _ => return None,
         })
@@ -120,42 +120,42 @@ impl Move {
 
 /// What a move means.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Step {
+pub(super) enum NavAction {
     /// To that row.
-    To(usize),
+    Focus(usize),
     /// Open this folder.
     Open(Key),
     /// Close it.
     Close(Key),
     /// Show this key.
-    Choose(Key),
+    Select(Key),
     /// Nothing.
     Stay,
 }
 
 /// Rows that a page of the keyboard goes over.
-const PAGE: usize = 12;
+const ROWS_PER_PAGE: usize = 12;
 
 /// All that was read.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub(super) struct Tree {
     levels: Vec<Level>,
-    rows: Vec<Spot>,
+    rows: Vec<RowRef>,
     /// Counts questions of other separators and orders, whose answers are of no use any more.
     generation: u32,
 }
 
 impl Tree {
     /// Begins with the outermost level.
-    pub(super) fn of(page: KeyPage) -> Self {
+    pub(super) fn from_root_page(page: KeyPage) -> Self {
         let mut tree = Self::default();
         tree.open(&Key::default());
-        tree.put(&Key::default(), page, false);
+        tree.add_page(&Key::default(), page, false);
         tree
     }
 
     /// Forgets all; what was open is opened again as it is read.
-    pub(super) fn restart(&mut self) {
+    pub(super) fn reset(&mut self) {
         let generation = self.generation + 1;
         *self = Self { generation, ..Self::default() };
     }
@@ -167,7 +167,7 @@ impl Tree {
 
     /// Opens a folder; true when it has to be read first.
     pub(super) fn open(&mut self, prefix: &Key) -> bool {
-        let fresh = match self.level(prefix) {
+        let needs_load = match self.level(prefix) {
             Some(level) => {
                 level.open = true;
                 false
@@ -180,13 +180,13 @@ impl Tree {
                     next: None,
                     revision: None,
                     keys: None,
-                    reading: Reading::Busy,
+                    load_state: LoadState::Busy,
                 });
                 true
             }
         };
-        self.arrange();
-        fresh
+        self.rebuild_rows();
+        needs_load
     }
 
     /// Closes a folder; what was read stays.
@@ -194,56 +194,56 @@ impl Tree {
         if let Some(level) = self.level(prefix) {
             level.open = false;
         }
-        self.arrange();
+        self.rebuild_rows();
     }
 
     /// Folders that are open, outermost first.
-    pub(super) fn opened(&self) -> Vec<Key> {
+    pub(super) fn open_folders(&self) -> Vec<Key> {
         self.levels.iter().filter(|l| l.open && !l.prefix.is_empty()).map(|l| l.prefix.clone()).collect()
     }
 
     /// Prefixes of levels that were read and hold `key`.
-    pub(super) fn around(&self, key: &Key) -> Vec<Key> {
+    pub(super) fn levels_containing(&self, key: &Key) -> Vec<Key> {
         self.levels.iter().map(|l| &l.prefix).filter(|prefix| prefix.is_prefix_of(&key.0)).cloned().collect()
     }
 
     /// Where the next page of a level begins, and the revision that it belongs to; none when there is nothing to ask, or an
     /// answer is on its way.
-    pub(super) fn ask_more(&mut self, prefix: &Key) -> Option<(Key, Option<Wide>)> {
+    pub(super) fn start_next_page(&mut self, prefix: &Key) -> Option<(Key, Option<JsonU64>)> {
         let level = self.level(prefix)?;
-        if level.reading == Reading::Busy {
+        if level.load_state == LoadState::Busy {
             return None;
         }
-        let asked = (level.next.clone()?, level.revision);
-        level.reading = Reading::Busy;
-        Some(asked)
+        let cursor = (level.next.clone()?, level.revision);
+        level.load_state = LoadState::Busy;
+        Some(cursor)
     }
 
     /// Takes a page in: after what is there, or instead of it.
-    pub(super) fn put(&mut self, prefix: &Key, page: KeyPage, more: bool) {
+    pub(super) fn add_page(&mut self, prefix: &Key, page: KeyPage, append: bool) {
         if let Some(level) = self.level(prefix) {
-            if !more {
+            if !append {
                 level.entries.clear();
             }
             level.entries.extend(page.entries);
             level.next = page.next;
             level.revision = Some(page.revision);
             level.keys = page.keys.or(level.keys);
-            level.reading = Reading::Idle;
+            level.load_state = LoadState::Idle;
         }
-        self.arrange();
+        self.rebuild_rows();
     }
 
     /// A page could not be read.
     pub(super) fn fail(&mut self, prefix: &Key, problem: &Problem) {
         if let Some(level) = self.level(prefix) {
-            level.reading = Reading::Failed(problem.title.clone());
+            level.load_state = LoadState::Failed(problem.title.clone());
         }
-        self.arrange();
+        self.rebuild_rows();
     }
 
     /// Keys in all, where that is known.
-    pub(super) fn keys(&self) -> Option<u64> {
+    pub(super) fn total_keys(&self) -> Option<u64> {
         self.levels.iter().find(|l| l.prefix.is_empty()).and_then(|l| l.keys).map(|keys| keys.0)
     }
 
@@ -265,22 +265,22 @@ impl Tree {
 
     /// One row.
     pub(super) fn row(&self, index: usize) -> Option<Row> {
-        let spot = self.rows.get(index)?;
-        let level = self.levels.get(spot.level)?;
-        let whole = level.next.is_none().then_some(level.entries.len());
-        let Some(entry) = spot.entry.and_then(|entry| level.entries.get(entry)) else {
-            let what = match &level.reading {
-                Reading::Busy => What::Busy,
-                Reading::Failed(why) => What::Failed(why.clone()),
-                Reading::Idle if level.next.is_some() => What::More,
-                Reading::Idle => What::Nothing,
+        let row_ref = self.rows.get(index)?;
+        let level = self.levels.get(row_ref.level)?;
+        let sibling_count = level.next.is_none().then_some(level.entries.len());
+        let Some(entry) = row_ref.entry.and_then(|entry| level.entries.get(entry)) else {
+            let kind = match &level.load_state {
+                LoadState::Busy => RowKind::Loading,
+                LoadState::Failed(reason) => RowKind::Failed(reason.clone()),
+                LoadState::Idle if level.next.is_some() => RowKind::More,
+                LoadState::Idle => RowKind::Empty,
             };
             return Some(Row {
                 index,
-                what,
+                kind,
                 name: level.prefix.clone(),
                 label: String::new(),
-                depth: spot.depth,
+                depth: row_ref.depth,
                 keys: None,
                 size: None,
                 note: String::new(),
@@ -288,50 +288,53 @@ impl Tree {
             });
         };
         // A key that is spelt like its folder has nothing left: it is told by its whole name.
-        let rest = entry.name.0.strip_prefix(level.prefix.as_bytes()).filter(|rest| !rest.is_empty());
-        let rest = rest.unwrap_or(entry.name.as_bytes());
-        let what = match entry.meta {
-            Some(_) => What::Key,
-            None => What::Folder(self.is_open(&entry.name)),
+        let relative_name =
+            entry.name.0.strip_prefix(level.prefix.as_bytes()).filter(|relative_name| !relative_name.is_empty());
+        let relative_name = relative_name.unwrap_or(entry.name.as_bytes());
+        let kind = match entry.meta {
+            Some(_) => RowKind::Key,
+            None => RowKind::Folder(self.is_open(&entry.name)),
         };
         let meta = entry.meta.as_ref();
         Some(Row {
             index,
-            what,
+            kind,
             name: entry.name.clone(),
-            label: Key(rest.to_vec()).to_string(),
-            depth: spot.depth,
+            label: Key(relative_name.to_vec()).to_string(),
+            depth: row_ref.depth,
             keys: entry.keys.map(|keys| keys.0),
             size: meta.and_then(|meta| meta.size).map(|size| size.0),
             note: if meta.is_some_and(|meta| meta.lease.is_some()) { "lease".to_owned() } else { String::new() },
-            position: (spot.entry.unwrap_or_default() + 1, whole),
+            position: (row_ref.entry.unwrap_or_default() + 1, sibling_count),
         })
     }
 
     /// What `wanted` means at row `at`.
-    pub(super) fn step(&self, at: usize, wanted: Move) -> Step {
+    pub(super) fn navigate(&self, index: usize, key: NavKey) -> NavAction {
         let last = self.rows.len().saturating_sub(1);
-        let Some(row) = self.row(at.min(last)) else { return Step::Stay };
-        let at = row.index;
-        match (wanted, row.what) {
-            (Move::Up, _) => Step::To(at.saturating_sub(1)),
-            (Move::Down, _) => Step::To((at + 1).min(last)),
-            (Move::PageUp, _) => Step::To(at.saturating_sub(PAGE)),
-            (Move::PageDown, _) => Step::To((at + PAGE).min(last)),
-            (Move::First, _) => Step::To(0),
-            (Move::Last, _) => Step::To(last),
-            (Move::In, What::Folder(false)) | (Move::Enter, What::Folder(false)) => Step::Open(row.name),
-            (Move::In, What::Folder(true)) => Step::To((at + 1).min(last)),
-            (Move::Out | Move::Enter, What::Folder(true)) => Step::Close(row.name),
-            (Move::Out, _) => self.parent(at).map_or(Step::Stay, Step::To),
-            (Move::Enter | Move::In, What::Key) => Step::Choose(row.name),
-            (Move::Enter | Move::In, _) => Step::Stay,
+        let Some(row) = self.row(index.min(last)) else { return NavAction::Stay };
+        let index = row.index;
+        match (key, row.kind) {
+            (NavKey::Up, _) => NavAction::Focus(index.saturating_sub(1)),
+            (NavKey::Down, _) => NavAction::Focus((index + 1).min(last)),
+            (NavKey::PageUp, _) => NavAction::Focus(index.saturating_sub(ROWS_PER_PAGE)),
+            (NavKey::PageDown, _) => NavAction::Focus((index + ROWS_PER_PAGE).min(last)),
+            (NavKey::First, _) => NavAction::Focus(0),
+            (NavKey::Last, _) => NavAction::Focus(last),
+            (NavKey::Right, RowKind::Folder(false)) | (NavKey::Enter, RowKind::Folder(false)) => {
+                NavAction::Open(row.name)
+            }
+            (NavKey::Right, RowKind::Folder(true)) => NavAction::Focus((index + 1).min(last)),
+            (NavKey::Left | NavKey::Enter, RowKind::Folder(true)) => NavAction::Close(row.name),
+            (NavKey::Left, _) => self.parent(index).map_or(NavAction::Stay, NavAction::Focus),
+            (NavKey::Enter | NavKey::Right, RowKind::Key) => NavAction::Select(row.name),
+            (NavKey::Enter | NavKey::Right, _) => NavAction::Stay,
         }
     }
 
-    fn parent(&self, at: usize) -> Option<usize> {
-        let depth = self.rows.get(at)?.depth;
-        self.rows.get(..at)?.iter().rposition(|spot| spot.depth < depth)
+    fn parent(&self, index: usize) -> Option<usize> {
+        let depth = self.rows.get(index)?.depth;
+        self.rows.get(..index)?.iter().rposition(|row_ref| row_ref.depth < depth)
     }
 
     fn is_open(&self, prefix: &Key) -> bool {
@@ -343,29 +346,29 @@ impl Tree {
     }
 
     /// Lays the rows out anew.
-    fn arrange(&mut self) {
+    fn rebuild_rows(&mut self) {
         let mut rows = Vec::with_capacity(self.rows.len());
         if let Some(root) = self.levels.iter().position(|l| l.prefix.is_empty()) {
-            self.lay(root, 1, &mut rows);
+            self.push_rows(root, 1, &mut rows);
         }
         self.rows = rows;
     }
 
-    fn lay(&self, at: usize, depth: usize, rows: &mut Vec<Spot>) {
-        let Some(level) = self.levels.get(at) else { return };
-        for (number, entry) in level.entries.iter().enumerate() {
-            rows.push(Spot { level: at, entry: Some(number), depth });
+    fn push_rows(&self, level_index: usize, depth: usize, rows: &mut Vec<RowRef>) {
+        let Some(level) = self.levels.get(level_index) else { return };
+        for (entry_index, entry) in level.entries.iter().enumerate() {
+            rows.push(RowRef { level: level_index, entry: Some(entry_index), depth });
             // A folder's name is longer than its level's, so this ends.
             if entry.meta.is_none() && entry.name.0.len() > level.prefix.0.len() {
                 let inner = self.levels.iter().position(|l| l.open && l.prefix == entry.name);
                 if let Some(inner) = inner {
-                    self.lay(inner, depth + 1, rows);
+                    self.push_rows(inner, depth + 1, rows);
                 }
             }
         }
-        let more = level.next.is_some() || level.reading != Reading::Idle;
-        if more || (level.entries.is_empty() && !level.prefix.is_empty()) {
-            rows.push(Spot { level: at, entry: None, depth });
+        let has_placeholder = level.next.is_some() || level.load_state != LoadState::Idle;
+        if has_placeholder || (level.entries.is_empty() && !level.prefix.is_empty()) {
+            rows.push(RowRef { level: level_index, entry: None, depth });
         }
     }
 }

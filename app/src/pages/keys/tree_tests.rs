@@ -8,81 +8,81 @@ fn labels(tree: &Tree) -> Vec<(usize, String)> {
 }
 
 fn sample() -> Tree {
-    let mut tree = Tree::of(page(vec![folder("/service/", 3), key("/service"), key("/x")], None));
+    let mut tree = Tree::from_root_page(page(vec![folder("/service/", 3), key("/service"), key("/x")], None));
     assert!(tree.open(&Key::raw("/service/")), "it has to be read");
-    tree.put(&Key::raw("/service/"), page(vec![key("/service/a"), folder("/service/b/", 2)], None), false);
+    tree.add_page(&Key::raw("/service/"), page(vec![key("/service/a"), folder("/service/b/", 2)], None), false);
     tree
 }
 
 #[test]
-fn an_open_folder_shows_its_keys_below_it_by_the_rest_of_their_names() {
+fn open_folder_lists_its_keys_by_relative_name() {
     let mut tree = sample();
     let rows = [(1, "/service/"), (2, "a"), (2, "b/"), (1, "/service"), (1, "/x")];
     assert_eq!(labels(&tree), rows.map(|(depth, label)| (depth, label.to_owned())));
     tree.close(&Key::raw("/service/"));
     assert_eq!(tree.len(), 3);
     assert!(!tree.open(&Key::raw("/service/")), "what was read is kept");
-    assert_eq!(tree.opened(), [Key::raw("/service/")]);
+    assert_eq!(tree.open_folders(), [Key::raw("/service/")]);
 }
 
 #[test]
-fn more_of_a_level_is_asked_for_once_and_put_behind() {
+fn next_page_is_requested_once_and_appended() {
     let root = Key::default();
-    let mut tree = Tree::of(page(vec![key("a")], Some("a")));
-    assert_eq!(tree.row(1).map(|row| row.what), Some(What::More));
+    let mut tree = Tree::from_root_page(page(vec![key("a")], Some("a")));
+    assert_eq!(tree.row(1).map(|row| row.kind), Some(RowKind::More));
     assert_eq!(tree.row(0).map(|row| row.position), Some((1, None)), "nobody knows how many there are");
-    assert_eq!(tree.ask_more(&root), Some((Key::raw("a"), Some(Wide(9)))));
-    assert_eq!(tree.ask_more(&root), None, "the answer is on its way");
-    tree.put(&root, page(vec![key("b")], None), true);
+    assert_eq!(tree.start_next_page(&root), Some((Key::raw("a"), Some(JsonU64(9)))));
+    assert_eq!(tree.start_next_page(&root), None, "the answer is on its way");
+    tree.add_page(&root, page(vec![key("b")], None), true);
     assert_eq!(labels(&tree), [(1, "a".to_owned()), (1, "b".to_owned())]);
     assert_eq!(tree.row(1).map(|row| row.position), Some((2, Some(2))));
 }
 
 #[test]
-fn a_level_that_cannot_be_read_says_why_and_can_be_asked_again() {
-    let mut tree = Tree::of(page(vec![key("a")], Some("a")));
-    assert!(tree.ask_more(&Key::default()).is_some());
+fn failed_level_shows_the_error_and_can_be_retried() {
+    let mut tree = Tree::from_root_page(page(vec![key("a")], Some("a")));
+    assert!(tree.start_next_page(&Key::default()).is_some());
     tree.fail(&Key::default(), &Problem::new(quorate_domain::ProblemKind::Unreachable, "no member answers"));
-    assert_eq!(tree.row(1).map(|row| row.what), Some(What::Failed("no member answers".into())));
-    assert!(tree.ask_more(&Key::default()).is_some());
+    assert_eq!(tree.row(1).map(|row| row.kind), Some(RowKind::Failed("no member answers".into())));
+    assert!(tree.start_next_page(&Key::default()).is_some());
 }
 
 #[test]
-fn arrows_walk_open_close_and_choose() {
+fn arrow_keys_move_open_close_and_select() {
     let tree = sample();
     let service = Key::raw("/service/");
-    assert_eq!(tree.step(0, Move::Up), Step::To(0));
-    assert_eq!(tree.step(0, Move::In), Step::To(1));
-    assert_eq!(tree.step(0, Move::Out), Step::Close(service));
-    assert_eq!(tree.step(1, Move::Enter), Step::Choose(Key::raw("/service/a")));
-    assert_eq!(tree.step(2, Move::In), Step::Open(Key::raw("/service/b/")));
-    assert_eq!(tree.step(2, Move::Out), Step::To(0), "to its folder");
-    assert_eq!(tree.step(1, Move::Last), Step::To(4));
-    assert_eq!(tree.step(4, Move::Down), Step::To(4));
-    assert_eq!(tree.step(99, Move::First), Step::To(0), "rows that went away are no trap");
-    assert_eq!(Tree::default().step(0, Move::Down), Step::Stay);
+    assert_eq!(tree.navigate(0, NavKey::Up), NavAction::Focus(0));
+    assert_eq!(tree.navigate(0, NavKey::Right), NavAction::Focus(1));
+    assert_eq!(tree.navigate(0, NavKey::Left), NavAction::Close(service));
+    assert_eq!(tree.navigate(1, NavKey::Enter), NavAction::Select(Key::raw("/service/a")));
+    assert_eq!(tree.navigate(2, NavKey::Right), NavAction::Open(Key::raw("/service/b/")));
+    assert_eq!(tree.navigate(2, NavKey::Left), NavAction::Focus(0), "to its folder");
+    assert_eq!(tree.navigate(1, NavKey::Last), NavAction::Focus(4));
+    assert_eq!(tree.navigate(4, NavKey::Down), NavAction::Focus(4));
+    assert_eq!(tree.navigate(99, NavKey::First), NavAction::Focus(0), "rows that went away are no trap");
+    assert_eq!(Tree::default().navigate(0, NavKey::Down), NavAction::Stay);
 }
 
 #[test]
-fn a_key_that_is_also_a_folder_is_told_from_it() {
-    let tree = Tree::of(page(vec![key("/a"), folder("/a/", 1)], None));
-    assert_eq!(tree.row(0).map(|row| row.what), Some(What::Key));
-    assert_eq!(tree.row(1).map(|row| row.what), Some(What::Folder(false)));
+fn distinguishes_a_key_from_a_folder_with_the_same_name() {
+    let tree = Tree::from_root_page(page(vec![key("/a"), folder("/a/", 1)], None));
+    assert_eq!(tree.row(0).map(|row| row.kind), Some(RowKind::Key));
+    assert_eq!(tree.row(1).map(|row| row.kind), Some(RowKind::Folder(false)));
     assert!(tree.entry(&Key::raw("/a")).is_some_and(|entry| entry.meta.is_some()));
-    let mut tree = Tree::of(page(vec![folder("/b/", 1)], None));
+    let mut tree = Tree::from_root_page(page(vec![folder("/b/", 1)], None));
     tree.open(&Key::raw("/b/"));
-    tree.put(&Key::raw("/b/"), page(vec![key("/b/")], None), false);
+    tree.add_page(&Key::raw("/b/"), page(vec![key("/b/")], None), false);
     assert_eq!(tree.row(1).map(|row| row.label).as_deref(), Some("/b/"), "a key that is spelt like its folder");
 }
 
 #[test]
-fn an_empty_folder_says_so_and_a_restart_forgets() {
-    let mut tree = Tree::of(page(vec![folder("a/", 1)], None));
+fn empty_folder_has_a_placeholder_and_reset_clears_the_tree() {
+    let mut tree = Tree::from_root_page(page(vec![folder("a/", 1)], None));
     tree.open(&Key::raw("a/"));
-    tree.put(&Key::raw("a/"), page(vec![], None), false);
-    assert_eq!(tree.row(1).map(|row| row.what), Some(What::Nothing));
-    assert_eq!(tree.around(&Key::raw("a/b")), [Key::default(), Key::raw("a/")]);
+    tree.add_page(&Key::raw("a/"), page(vec![], None), false);
+    assert_eq!(tree.row(1).map(|row| row.kind), Some(RowKind::Empty));
+    assert_eq!(tree.levels_containing(&Key::raw("a/b")), [Key::default(), Key::raw("a/")]);
     let before = tree.generation();
-    tree.restart();
+    tree.reset();
     assert_eq!((tree.len(), tree.generation()), (0, before + 1));
 }

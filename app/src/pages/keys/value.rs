@@ -1,10 +1,10 @@
 //! A value as it is shown. Invariant: forms come from the server, ready to be shown as text; a masked value is not in the page
 //! before it is asked for, and that is noted.
 
-use super::detail::Opened;
+use super::detail::SelectedKey;
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         icon::Icon,
         keyed::keyed,
     },
@@ -12,33 +12,33 @@ use crate::{
     format, routes,
 };
 use leptos::prelude::*;
-use quorate_domain::keys::{Form, TreeLine, ValueView};
+use quorate_domain::keys::{TreeLine, ValueFormat, ValueView};
 
 /// Lines of a tree on the screen at once; more are closed folders away.
-const LINES: usize = 2000;
+const MAX_TREE_LINES: usize = 2000;
 
-fn form_words(form: Form) -> &'static str {
+fn form_label(form: ValueFormat) -> &'static str {
     match form {
-        Form::Text => "Text",
-        Form::Json => "JSON",
-        Form::Tree => "Tree",
-        Form::Yaml => "YAML",
-        Form::Hex => "Hex",
-        Form::Base64 => "Base64",
+        ValueFormat::Text => "Text",
+        ValueFormat::Json => "JSON",
+        ValueFormat::Tree => "Tree",
+        ValueFormat::Yaml => "YAML",
+        ValueFormat::Hex => "Hex",
+        ValueFormat::Base64 => "Base64",
     }
 }
 
 /// The value.
-pub(super) fn value(opened: Opened) -> AnyView {
-    let masked = memo(move || opened.view.with(|view| view.as_ref().is_some_and(|view| view.masked)));
-    view! { {move || if masked.get() { mask(opened) } else { bare(opened) }} }.into_any()
+pub(super) fn value(selected: SelectedKey) -> AnyView {
+    let masked = memo(move || selected.view.with(|view| view.as_ref().is_some_and(|view| view.masked)));
+    view! { {move || if masked.get() { masked_note(selected) } else { unmasked_value(selected) }} }.into_any()
 }
 
 /// What stands in place of a masked value, wherever it would be shown.
-pub(super) fn mask(opened: Opened) -> AnyView {
+pub(super) fn masked_note(selected: SelectedKey) -> AnyView {
     let reveal = Callback::new(move |()| {
-        opened.reveal.set(true);
-        opened.read();
+        selected.reveal.set(true);
+        selected.reload();
     });
     view! {
         <div class="note tone-info">
@@ -46,43 +46,44 @@ pub(super) fn mask(opened: Opened) -> AnyView {
             <div>
                 <p class="note-title">"This value is masked"</p>
                 <p>"It may contain secrets. Revealing it is recorded in the audit log with your name and the key."</p>
-                <Button label="Reveal" busy=opened.task.busy on_press=reveal/>
+                <Button label="Reveal" busy=selected.task.busy on_press=reveal/>
             </div>
         </div>
     }
     .boxed()
 }
 
-fn bare(opened: Opened) -> AnyView {
-    let forms = memo(move || opened.view.with(|view| view.as_ref().map(|v| (v.forms.clone(), v.form))));
+fn unmasked_value(selected: SelectedKey) -> AnyView {
+    let forms = memo(move || selected.view.with(|view| view.as_ref().map(|v| (v.forms.clone(), v.form))));
     let buttons = move || {
-        let (forms, now) = forms.get()?;
-        Some(forms.into_iter().map(|form| form_button(opened, form, form == now)).collect_view())
+        let (forms, current) = forms.get()?;
+        Some(forms.into_iter().map(|form| form_button(selected, form, form == current)).collect_view())
     };
-    let cut = memo(move || opened.view.with(|view| view.as_ref().and_then(cut_words)));
-    let cut = move || cut.get().map(|words| cut_note(opened, words));
-    let hint = memo(move || opened.view.with(|view| view.as_ref().and_then(kubernetes_hint)));
-    let file = routes::value_file(&opened.browser.cluster(), &opened.name(), opened.reveal.get_untracked());
+    let truncation = memo(move || selected.view.with(|view| view.as_ref().and_then(truncation_message)));
+    let truncation = move || truncation.get().map(|message| truncation_note(selected, message));
+    let hint = memo(move || selected.view.with(|view| view.as_ref().and_then(kubernetes_hint)));
+    let download_url =
+        routes::value_file(&selected.browser.cluster(), &selected.name(), selected.reveal.get_untracked());
     view! {
         <div class="value-head">
             <div class="value-forms" role="group" aria-label="Display format">{move || buttons()}</div>
-            <a class=Look::Bare.class() href=file download="">"Download"</a>
+            <a class=ButtonVariant::Bare.class() href=download_url download="">"Download"</a>
         </div>
-        {move || cut()}
+        {move || truncation()}
         {move || hint.get().map(|hint| view! { <p class="muted">{hint}</p> }.boxed())}
-        {move || opened.view.with(|view| view.as_ref().map(content))}
+        {move || selected.view.with(|view| view.as_ref().map(content))}
     }
     .boxed()
 }
 
-fn form_button(opened: Opened, form: Form, now: bool) -> AnyView {
-    let press = move |_| {
-        opened.form.set(Some(form));
-        opened.read();
+fn form_button(selected: SelectedKey, form: ValueFormat, is_current: bool) -> AnyView {
+    let on_press = move |_| {
+        selected.form.set(Some(form));
+        selected.reload();
     };
     view! {
-        <button type="button" class="button button-bare" aria-pressed=now.to_string() on:click=press>
-            {form_words(form)}
+        <button type="button" class="button button-bare" aria-pressed=is_current.to_string() on:click=on_press>
+            {form_label(form)}
         </button>
     }
     .boxed()
@@ -91,28 +92,31 @@ fn form_button(opened: Opened, form: Form, now: bool) -> AnyView {
 fn kubernetes_hint(view: &ValueView) -> Option<&'static str> {
     match (view.kubernetes.as_ref()?.encoding.as_str(), view.form) {
         ("encrypted", _) => Some("Only kube-apiserver has the key. Read the object with kubectl."),
-        ("protobuf", Form::Yaml) => Some("Read-only view, decoded from protobuf. Change the object with kubectl."),
+        ("protobuf", ValueFormat::Yaml) => {
+            Some("Read-only view, decoded from protobuf. Change the object with kubectl.")
+        }
         _ => None,
     }
 }
 
 /// Why not all of it is there; none when it is.
-fn cut_words(view: &ValueView) -> Option<String> {
+fn truncation_message(view: &ValueView) -> Option<String> {
     let size = view.meta.size.map_or(0, |size| size.0);
-    view.cut.then(|| format!("Value truncated. Full size: {}.", format::bytes(size)))
+    view.truncated.then(|| format!("Value truncated. Full size: {}.", format::bytes(size)))
 }
 
-fn cut_note(opened: Opened, words: String) -> AnyView {
+fn truncation_note(selected: SelectedKey, message: String) -> AnyView {
     let load = Callback::new(move |()| {
-        opened.all.set(true);
-        opened.read();
+        selected.load_all.set(true);
+        selected.reload();
     });
-    let more = (!opened.all.get()).then(|| view! { <Button label="Load all" busy=opened.task.busy on_press=load/> });
-    let rest = opened.all.get().then_some(" Download the value to see all of it.");
+    let load_button =
+        (!selected.load_all.get()).then(|| view! { <Button label="Load all" busy=selected.task.busy on_press=load/> });
+    let download_hint = selected.load_all.get().then_some(" Download the value to see all of it.");
     view! {
         <div class="note tone-info">
             {Icon::Info.view()}
-            <div><p>{words}{rest}</p>{more}</div>
+            <div><p>{message}{download_hint}</p>{load_button}</div>
         </div>
     }
     .boxed()
@@ -124,62 +128,64 @@ fn content(view: &ValueView) -> AnyView {
         return view! { <p class="muted">"The value is empty (0 bytes)."</p> }.boxed();
     }
     match view.form {
-        Form::Tree => tree(view.tree.clone()),
+        ValueFormat::Tree => tree(view.tree.clone()),
         _ => view! { <pre class="value" tabindex="0" aria-label="Value">{view.text.clone()}</pre> }.boxed(),
     }
 }
 
 /// The places of lines to show: those below no closed one.
-fn open_lines(lines: &[TreeLine], closed: &[usize]) -> Vec<usize> {
-    let mut shown = Vec::new();
+fn visible_lines(lines: &[TreeLine], collapsed: &[usize]) -> Vec<usize> {
+    let mut visible = Vec::new();
     let mut hidden_below = None;
-    for (at, line) in lines.iter().enumerate() {
+    for (index, line) in lines.iter().enumerate() {
         if hidden_below.is_some_and(|depth| line.depth > depth) {
             continue;
         }
-        hidden_below = (line.opens && closed.contains(&at)).then_some(line.depth);
-        shown.push(at);
+        hidden_below = (line.has_children && collapsed.contains(&index)).then_some(line.depth);
+        visible.push(index);
     }
-    shown
+    visible
 }
 
 fn tree(lines: Vec<TreeLine>) -> AnyView {
     let lines = StoredValue::new(lines);
-    let closed = RwSignal::new(Vec::<usize>::new());
-    let shown = memo(move || lines.with_value(|lines| closed.with(|closed| open_lines(lines, closed))));
-    let line = move |at: &usize| {
-        let at = *at;
-        lines.with_value(|lines| lines.get(at).map_or_else(|| ().into_any(), |line| line_view(line, at, closed)))
+    let collapsed = RwSignal::new(Vec::<usize>::new());
+    let visible = memo(move || lines.with_value(|lines| collapsed.with(|collapsed| visible_lines(lines, collapsed))));
+    let line = move |index: &usize| {
+        let index = *index;
+        lines.with_value(|lines| {
+            lines.get(index).map_or_else(|| ().into_any(), |line| line_view(line, index, collapsed))
+        })
     };
-    let cut = move || {
-        let more = shown.with(Vec::len).saturating_sub(LINES);
-        (more > 0)
-            .then(|| format!("{} not shown. Collapse some nodes, or switch to JSON.", format::plural(more, "line")))
+    let truncation = move || {
+        let hidden = visible.with(Vec::len).saturating_sub(MAX_TREE_LINES);
+        (hidden > 0)
+            .then(|| format!("{} not shown. Collapse some nodes, or switch to JSON.", format::plural(hidden, "line")))
     };
     view! {
         <ul class="value json-tree" aria-label="Value">
-            {keyed(move || shown.with(|all| all.iter().take(LINES).copied().collect()), usize::to_string, line)}
+            {keyed(move || visible.with(|indexes| indexes.iter().take(MAX_TREE_LINES).copied().collect()), usize::to_string, line)}
         </ul>
-        <p class="muted">{move || cut()}</p>
+        <p class="muted">{move || truncation()}</p>
     }
     .boxed()
 }
 
-fn line_view(line: &TreeLine, at: usize, closed: RwSignal<Vec<usize>>) -> AnyView {
+fn line_view(line: &TreeLine, index: usize, collapsed: RwSignal<Vec<usize>>) -> AnyView {
     let class = format!("json-line key-depth-{}", (line.depth + 1).min(16));
     let toggle = move |_| {
-        closed.update(|closed| match closed.iter().position(|known| *known == at) {
-            Some(place) => _ = closed.swap_remove(place),
-            None => closed.push(at),
+        collapsed.update(|collapsed| match collapsed.iter().position(|other| *other == index) {
+            Some(position) => _ = collapsed.swap_remove(position),
+            None => collapsed.push(index),
         });
     };
-    let open = move || closed.with(|closed| !closed.contains(&at)).to_string();
-    let sign = move || if closed.with(|closed| closed.contains(&at)) { "▸" } else { "▾" };
+    let open = move || collapsed.with(|collapsed| !collapsed.contains(&index)).to_string();
+    let arrow = move || if collapsed.with(|collapsed| collapsed.contains(&index)) { "▸" } else { "▾" };
     let name = line.name.clone();
-    let name = if line.opens {
+    let name = if line.has_children {
         view! {
             <button type="button" class="json-name" aria-expanded=open on:click=toggle>
-                <span aria-hidden="true">{move || sign()}</span>
+                <span aria-hidden="true">{move || arrow()}</span>
                 {name}
             </button>
         }
@@ -194,23 +200,23 @@ fn line_view(line: &TreeLine, at: usize, closed: RwSignal<Vec<usize>>) -> AnyVie
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::wide::Wide;
+    use quorate_domain::json_u64::JsonU64;
 
     #[test]
-    fn a_closed_branch_hides_all_that_is_below_it_and_nothing_else() {
-        let line = |depth, opens| TreeLine { depth, name: "x".into(), value: "1".into(), opens };
+    fn collapsed_node_hides_only_its_descendants() {
+        let line = |depth, opens| TreeLine { depth, name: "x".into(), value: "1".into(), has_children: opens };
         let lines = [line(0, true), line(1, true), line(2, false), line(1, false), line(0, false)];
-        assert_eq!(open_lines(&lines, &[]), [0, 1, 2, 3, 4]);
-        assert_eq!(open_lines(&lines, &[1]), [0, 1, 3, 4]);
-        assert_eq!(open_lines(&lines, &[0, 1]), [0, 4]);
-        assert_eq!(open_lines(&lines, &[4]), [0, 1, 2, 3, 4], "what holds nothing hides nothing");
+        assert_eq!(visible_lines(&lines, &[]), [0, 1, 2, 3, 4]);
+        assert_eq!(visible_lines(&lines, &[1]), [0, 1, 3, 4]);
+        assert_eq!(visible_lines(&lines, &[0, 1]), [0, 4]);
+        assert_eq!(visible_lines(&lines, &[4]), [0, 1, 2, 3, 4], "what holds nothing hides nothing");
     }
 
     #[test]
-    fn a_value_that_is_cut_says_how_much_there_is() {
+    fn truncated_value_reports_its_full_size() {
         let mut view = sample::key_value("/a", "x");
-        assert_eq!(cut_words(&view), None);
-        (view.cut, view.meta.size) = (true, Some(Wide(1 << 20)));
-        assert_eq!(cut_words(&view).as_deref(), Some("Value truncated. Full size: 1 MiB."));
+        assert_eq!(truncation_message(&view), None);
+        (view.truncated, view.meta.size) = (true, Some(JsonU64(1 << 20)));
+        assert_eq!(truncation_message(&view).as_deref(), Some("Value truncated. Full size: 1 MiB."));
     }
 }

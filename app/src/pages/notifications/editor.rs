@@ -2,9 +2,9 @@
 
 use crate::{
     components::{
-        dialog::{Dialog, open_while},
+        dialog::{Dialog, open_while_some},
         field::{CheckBox, Field, Select, TextArea},
-        form::{form, yes_or_cancel},
+        form::{dialog_buttons, form},
         task::Task,
         toast::Toasts,
     },
@@ -19,42 +19,42 @@ use quorate_domain::{
 
 /// The channel in the dialog; none for a new channel.
 #[derive(Clone)]
-pub(super) struct Editing(pub Option<Channel>);
+pub(super) struct EditedChannel(pub Option<Channel>);
 
-pub(super) fn dialog(editing: RwSignal<Option<Editing>>, changed: Callback<()>) -> AnyView {
-    let open = open_while(editing);
+pub(super) fn dialog(editing: RwSignal<Option<EditedChannel>>, on_change: Callback<()>) -> AnyView {
+    let open = open_while_some(editing);
     let title = Signal::derive(move || match editing.get() {
-        Some(Editing(Some(channel))) => format!("Edit {}", channel.name),
+        Some(EditedChannel(Some(channel))) => format!("Edit {}", channel.name),
         _ => "Add a notification channel".to_owned(),
     });
-    let content = move || editing.get().map(|Editing(channel)| untrack(|| editor(channel, open, changed)));
+    let content = move || editing.get().map(|EditedChannel(channel)| untrack(|| editor(channel, open, on_change)));
     view! { <Dialog open=open title=title>{content}</Dialog> }.boxed()
 }
 
 #[derive(Clone, Copy)]
-struct Secret {
-    typed: RwSignal<String>,
-    stored: bool,
+struct SecretField {
+    input: RwSignal<String>,
+    is_stored: bool,
     remove: RwSignal<bool>,
 }
 
-impl Secret {
-    fn new(stored: bool) -> Self {
-        Self { typed: RwSignal::new(String::new()), stored, remove: RwSignal::new(false) }
+impl SecretField {
+    fn new(is_stored: bool) -> Self {
+        Self { input: RwSignal::new(String::new()), is_stored, remove: RwSignal::new(false) }
     }
 
     fn value(self) -> Option<String> {
-        Some(self.typed.get_untracked()).filter(|typed| !typed.is_empty() || self.remove.get_untracked())
+        Some(self.input.get_untracked()).filter(|input| !input.is_empty() || self.remove.get_untracked())
     }
 
     fn view(self, label: &'static str, name: &'static str, hint: &'static str, task: Task) -> AnyView {
-        let placeholder = if self.stored { "Unchanged" } else { "" };
-        let remove = self.stored.then(|| {
+        let placeholder = if self.is_stored { "Unchanged" } else { "" };
+        let remove = self.is_stored.then(|| {
             let label = format!("Remove the stored {}", label.to_lowercase());
             view! { <CheckBox label=label name=format!("remove_{name}") value=self.remove/> }.into_any()
         });
         view! {
-            <Field label=label name=name kind="password" autocomplete="new-password" value=self.typed hint=hint placeholder=placeholder error=task.field(name)/>
+            <Field label=label name=name kind="password" autocomplete="new-password" value=self.input hint=hint placeholder=placeholder error=task.field_error(name)/>
             {remove}
         }
         .into_any()
@@ -65,7 +65,7 @@ fn split(text: &str, separators: &[char]) -> Vec<String> {
     text.split(separators).map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect()
 }
 
-fn editor(channel: Option<Channel>, open: RwSignal<bool>, changed: Callback<()>) -> AnyView {
+fn editor(channel: Option<Channel>, open: RwSignal<bool>, on_change: Callback<()>) -> AnyView {
     let (task, toasts) = (Task::new(), Toasts::get());
     let (id, name, kind, stored) = channel.map(|c| (Some(c.id), c.name, c.kind, c.settings)).unwrap_or_default();
     let exists = id.is_some();
@@ -75,7 +75,8 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, changed: Callback<()>)
             .map(RwSignal::new);
     let critical = RwSignal::new(stored.min_severity == Some(Severity::Critical));
     let plaintext = RwSignal::new(stored.plaintext);
-    let (password, signing_secret) = (Secret::new(stored.has_password), Secret::new(stored.has_signing_secret));
+    let (password, signing_secret) =
+        (SecretField::new(stored.has_password), SecretField::new(stored.has_signing_secret));
     let kind = memo(move || {
         let label = kind_label.get();
         ChannelKind::ALL.into_iter().find(|kind| kind.label() == label).unwrap_or_default()
@@ -104,15 +105,15 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, changed: Callback<()>)
             let (id, request) = (id.clone(), request.clone());
             async move {
                 rpc::notifications::save_channel(id, request).await?;
-                toasts.say("Channel saved");
+                toasts.show("Channel saved");
                 open.set(false);
-                changed.try_run(());
+                on_change.try_run(());
                 Ok(())
             }
         });
     });
     let kinds = ChannelKind::ALL.map(|kind| (kind.label().to_owned(), kind.label().to_owned())).to_vec();
-    let choice =
+    let kind_select =
         (!exists).then(|| view! { <Select label="Type" name="kind" value=kind_label options=kinds/> }.into_any());
     let destination = move || {
         let (example, hint) = match kind.get() {
@@ -127,13 +128,13 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, changed: Callback<()>)
         let mail = (kind.get() == ChannelKind::Smtp).then(|| {
             view! {
                 <CheckBox label="Unencrypted relay (no STARTTLS)" name="plaintext" value=plaintext/>
-                <Field label="Sender" name="from" value=from placeholder="quorate@example.net" error=task.field("from")/>
-                <Field label="Recipients" name="to" value=to hint="Comma-separated email addresses." error=task.field("to")/>
+                <Field label="Sender" name="from" value=from placeholder="quorate@example.net" error=task.field_error("from")/>
+                <Field label="Recipients" name="to" value=to hint="Comma-separated email addresses." error=task.field_error("to")/>
             }
             .into_any()
         });
         view! {
-            <Field label="URL" name="url" mono=true value=url placeholder=placeholder hint=hint error=task.field("url")/>
+            <Field label="URL" name="url" mono=true value=url placeholder=placeholder hint=hint error=task.field_error("url")/>
             {mail}
         }
         .into_any()
@@ -147,26 +148,26 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, changed: Callback<()>)
     };
     // Opened for an error in one of its fields, and never closed by the page.
     let expanded = RwSignal::new(false);
-    let hidden_errors = ["password", "signing_secret", "ca_certificate"].map(|name| task.field(name));
+    let hidden_errors = ["password", "signing_secret", "ca_certificate"].map(|name| task.field_error(name));
     Effect::new(move |_| {
         if hidden_errors.iter().any(|error| error.with(Option::is_some)) {
             expanded.set(true);
         }
     });
     let fields = view! {
-        <Field label="Name" name="name" value=name error=task.field("name")/>
-        {choice}
+        <Field label="Name" name="name" value=name error=task.field_error("name")/>
+        {kind_select}
         {destination}
-        <Field label="Cluster labels" name="labels" mono=true value=labels placeholder="env=prod team=db" hint="Only clusters with all of these labels. Leave empty for all alerts." error=task.field("labels")/>
+        <Field label="Cluster labels" name="labels" mono=true value=labels placeholder="env=prod team=db" hint="Only clusters with all of these labels. Leave empty for all alerts." error=task.field_error("labels")/>
         <CheckBox label="Critical alerts only" name="critical" value=critical/>
         <details prop:open=move || expanded.get()>
             <summary>"Authentication and TLS"</summary>
             <div class="form">
                 <Field label="User" name="user" value=user/>
                 {secrets}
-                <TextArea label="CA certificate" name="ca_certificate" value=ca_certificate rows=3 hint="PEM. Leave empty to trust the system's CAs." error=task.field("ca_certificate")/>
+                <TextArea label="CA certificate" name="ca_certificate" value=ca_certificate rows=3 hint="PEM. Leave empty to trust the system's CAs." error=task.field_error("ca_certificate")/>
             </div>
         </details>
     };
-    form(task, save, fields.into_any(), yes_or_cancel("Save", task, open))
+    form(task, save, fields.into_any(), dialog_buttons("Save", task, open))
 }

@@ -3,77 +3,77 @@
 
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
+        confirm::ConfirmDialog,
         enrolment::{enrol_form, recovery_codes},
         load::load,
         problem::ProblemBox,
-        sure::Sure,
         task::Task,
         toast::Toasts,
     },
-    data::{Boxed, Data},
+    data::{Boxed, PageData},
     format, rpc,
     session::{SecretInput, Session},
 };
 use leptos::prelude::*;
-use quorate_domain::users::{Enrolment, RecoveryCodes, SecondFactor};
+use quorate_domain::users::{RecoveryCodes, TotpEnrolment, TwoFactorStatus};
 
 /// What is in the middle of being done.
 #[derive(Clone, Copy)]
-struct Doing {
-    made: RwSignal<Option<Enrolment>>,
+struct SecondFactorPanel {
+    enrolment: RwSignal<Option<TotpEnrolment>>,
     codes: RwSignal<Option<RecoveryCodes>>,
     code: RwSignal<String>,
     task: Task,
     removing: RwSignal<bool>,
-    again: Callback<()>,
+    reload: Callback<()>,
     toasts: Toasts,
     session: Session,
 }
 
 /// The panel.
 pub(super) fn panel() -> AnyView {
-    let data = Data::new(rpc::account::second_factor);
-    let doing = Doing {
-        made: RwSignal::new(None),
+    let data = PageData::new(rpc::account::second_factor);
+    let panel_state = SecondFactorPanel {
+        enrolment: RwSignal::new(None),
         codes: RwSignal::new(None),
         code: RwSignal::new(String::new()),
         task: Task::new(),
         removing: RwSignal::new(false),
-        again: Callback::new(move |()| data.refetch()),
+        reload: Callback::new(move |()| data.refetch()),
         toasts: Toasts::get(),
         session: Session::get(),
     };
     view! {
         <section class="panel panel-narrow" aria-label="Two-factor authentication">
             <h2>"Two-factor authentication"</h2>
-            {load(data, move |state| doing.view(state))}
+            {load(data, move |state| panel_state.view(state))}
         </section>
     }
     .boxed()
 }
 
-impl Doing {
-    fn view(self, state: SecondFactor) -> AnyView {
+impl SecondFactorPanel {
+    fn view(self, state: TwoFactorStatus) -> AnyView {
         let confirm = Callback::new(move |()| self.confirm());
-        let done = Callback::new(move |()| {
+        let on_done = Callback::new(move |()| {
             self.codes.set(None);
-            self.again.try_run(());
+            self.reload.try_run(());
         });
         view! {
-            {move || match (self.made.get(), self.codes.get()) {
-                (_, Some(codes)) => recovery_codes(codes, done),
-                (Some(made), None) => enrol_form(made, self.code, self.task, confirm),
-                (None, None) => self.standing(state),
+            {move || match (self.enrolment.get(), self.codes.get()) {
+                (_, Some(codes)) => recovery_codes(codes, on_done),
+                (Some(enrolment), None) => enrol_form(enrolment, self.code, self.task, confirm),
+                (None, None) => self.status_view(state),
             }}
         }
         .into_any()
     }
 
-    fn standing(self, state: SecondFactor) -> AnyView {
-        let begin = Callback::new(move |()| {
+    fn status_view(self, state: TwoFactorStatus) -> AnyView {
+        let start_enrolment = Callback::new(move |()| {
             self.task.run(move || async move {
-                self.made.set(Some(rpc::account::enrol().await?));
+                self.enrolment.set(Some(rpc::account::enrol().await?));
                 Ok(())
             });
         });
@@ -87,7 +87,7 @@ impl Doing {
             return view! {
                 <p>"Require a code from an authenticator app in addition to your password."</p>
                 <ProblemBox problem=self.task.problem/>
-                <div class="form-actions"><Button label="Set up…" look=Look::Primary busy=self.task.busy on_press=begin/></div>
+                <div class="form-actions"><Button label="Set up…" variant=ButtonVariant::Primary busy=self.task.busy on_press=start_enrolment/></div>
             }
             .boxed();
         };
@@ -95,35 +95,35 @@ impl Doing {
             view! { <p class="muted">"Two-factor authentication is required for your account. To change devices, ask an admin to reset it."</p> }
                 .boxed()
         } else {
-            let ask = Callback::new(move |()| self.removing.set(true));
-            view! { <Button label="Disable…" look=Look::Danger on_press=ask/> }.into_any()
+            let confirm = Callback::new(move |()| self.removing.set(true));
+            view! { <Button label="Disable…" variant=ButtonVariant::Danger on_press=confirm/> }.into_any()
         };
-        let left = format::plural(state.recovery_codes as usize, "recovery code");
-        let yes = Callback::new(move |()| self.remove());
+        let remaining_codes = format::plural(state.recovery_codes as usize, "recovery code");
+        let on_confirm = Callback::new(move |()| self.remove());
         view! {
-            <p>"Enabled since "{since.to_utc_text()}". "{left}" left."</p>
+            <p>"Enabled since "{since.to_utc_text()}". "{remaining_codes}" left."</p>
             <ProblemBox problem=self.task.problem/>
             <div class="form-actions">
                 <Button label="Regenerate recovery codes" busy=self.task.busy on_press=renew/>
                 {remove}
             </div>
-            <Sure open=self.removing title="Disable two-factor authentication?" yes="Disable" task=self.task on_yes=yes>
+            <ConfirmDialog open=self.removing title="Disable two-factor authentication?" confirm_label="Disable" task=self.task on_confirm=on_confirm>
                 <p>"You will log in with your password only. Your recovery codes will stop working."</p>
-            </Sure>
+            </ConfirmDialog>
         }
         .boxed()
     }
 
     fn confirm(self) {
-        let given = SecretInput::new(self.code.get_untracked());
+        let entered_code = SecretInput::new(self.code.get_untracked());
         self.task.run(move || {
-            let given = given.clone();
+            let entered_code = entered_code.clone();
             async move {
-                self.codes.set(Some(rpc::account::confirm_enrolment(given).await?));
-                self.made.set(None);
+                self.codes.set(Some(rpc::account::confirm_enrolment(entered_code).await?));
+                self.enrolment.set(None);
                 self.code.set(String::new());
                 self.session.set_second_factor(true);
-                self.toasts.say("Two-factor authentication enabled. You can end your earlier sessions below.");
+                self.toasts.show("Two-factor authentication enabled. You can end your earlier sessions below.");
                 Ok(())
             }
         });
@@ -134,8 +134,8 @@ impl Doing {
             rpc::account::remove_second_factor().await?;
             self.removing.set(false);
             self.session.set_second_factor(false);
-            self.toasts.say("Two-factor authentication disabled. You can end your other sessions below.");
-            self.again.try_run(());
+            self.toasts.show("Two-factor authentication disabled. You can end your other sessions below.");
+            self.reload.try_run(());
             Ok(())
         });
     }

@@ -3,7 +3,7 @@
 
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         dialog::Dialog,
         field::Select,
         problem::ProblemBox,
@@ -14,58 +14,67 @@ use crate::{
     rpc,
 };
 use leptos::{ev, prelude::*};
-use quorate_domain::{ClusterId, ClusterRole, RoleIn, users::UserSummary};
+use quorate_domain::{ClusterId, ClusterRole, RoleAssignment, users::UserSummary};
 
-const WHAT_THEY_DO: &str = "A cluster role overrides the user's console role in that cluster. “No access” hides the cluster from lists, \
+const INTRO: &str = "A cluster role overrides the user's console role in that cluster. “No access” hides the cluster from lists, \
  events and host pages. Saving ends all of the user's sessions.";
 
 /// The dialog of the chosen user.
-pub(super) fn dialog(chosen: RwSignal<Option<UserSummary>>, open: RwSignal<bool>, again: Callback<()>) -> AnyView {
+pub(super) fn dialog(selected: RwSignal<Option<UserSummary>>, open: RwSignal<bool>, reload: Callback<()>) -> AnyView {
     let title = Signal::derive(move || {
-        chosen.with(|user| user.as_ref().map_or(String::new(), |user| format!("Cluster roles for {}", user.name)))
+        selected.with(|user| user.as_ref().map_or(String::new(), |user| format!("Cluster roles for {}", user.name)))
     });
     view! {
         <Dialog open=open title=title>
-            {move || chosen.get().map(|user| content(user, open, again))}
+            {move || selected.get().map(|user| content(user, open, reload))}
         </Dialog>
     }
     .boxed()
 }
 
-fn content(user: UserSummary, open: RwSignal<bool>, again: Callback<()>) -> AnyView {
+fn content(user: UserSummary, open: RwSignal<bool>, reload: Callback<()>) -> AnyView {
     let clusters = RwSignal::new(None::<Vec<(ClusterId, String)>>);
-    let reading = Task::new();
-    reading.run(move || async move {
-        let all = rpc::clusters::fleet().await?;
-        let _ = clusters.try_set(Some(all.into_iter().map(|view| (view.id, view.name)).collect()));
+    let load_task = Task::new();
+    load_task.run(move || async move {
+        let views = rpc::clusters::fleet().await?;
+        let _ = clusters.try_set(Some(views.into_iter().map(|view| (view.id, view.name)).collect()));
         Ok(())
     });
     let user = StoredValue::new(user);
     view! {
-        <p>{WHAT_THEY_DO}</p>
-        <p class="muted" role="status">{move || reading.busy.get().then_some("Loading…")}</p>
-        <ProblemBox problem=reading.problem/>
-        {move || clusters.get().map(|clusters| user.with_value(|user| form(user, &clusters, open, again)))}
+        <p>{INTRO}</p>
+        <p class="muted" role="status">{move || load_task.busy.get().then_some("Loading…")}</p>
+        <ProblemBox problem=load_task.problem/>
+        {move || clusters.get().map(|clusters| user.with_value(|user| form(user, &clusters, open, reload)))}
     }
     .into_any()
 }
 
 /// All clusters with the role set apart for each, if any: those of the console, then those that it has no more.
-fn choices(roles: &[RoleIn], clusters: &[(ClusterId, String)]) -> Vec<(ClusterId, String, Option<ClusterRole>)> {
-    let role = |id: &ClusterId| roles.iter().find(|of| of.cluster == *id).map(|of| of.role);
-    let known = clusters.iter().map(|(id, name)| (id.clone(), name.clone(), role(id)));
-    let gone = roles.iter().filter(|of| clusters.iter().all(|(id, _)| *id != of.cluster));
-    known.chain(gone.map(|of| (of.cluster.clone(), of.cluster.to_string(), Some(of.role)))).collect()
+fn choices(
+    roles: &[RoleAssignment],
+    clusters: &[(ClusterId, String)],
+) -> Vec<(ClusterId, String, Option<ClusterRole>)> {
+    let role =
+        |id: &ClusterId| roles.iter().find(|assignment| assignment.cluster == *id).map(|assignment| assignment.role);
+    let existing = clusters.iter().map(|(id, name)| (id.clone(), name.clone(), role(id)));
+    let removed = roles.iter().filter(|assignment| clusters.iter().all(|(id, _)| *id != assignment.cluster));
+    existing
+        .chain(
+            removed
+                .map(|assignment| (assignment.cluster.clone(), assignment.cluster.to_string(), Some(assignment.role))),
+        )
+        .collect()
 }
 
 fn options(user: &UserSummary) -> Vec<(String, String)> {
-    let words = |role: ClusterRole| if role == ClusterRole::None { "No access".to_owned() } else { role.to_string() };
+    let label = |role: ClusterRole| if role == ClusterRole::None { "No access".to_owned() } else { role.to_string() };
     let mut options = vec![(String::new(), format!("Console role ({})", user.role))];
-    options.extend(ClusterRole::ALL.into_iter().map(|role| (role.to_string(), words(role))));
+    options.extend(ClusterRole::ALL.into_iter().map(|role| (role.to_string(), label(role))));
     options
 }
 
-fn form(user: &UserSummary, clusters: &[(ClusterId, String)], open: RwSignal<bool>, again: Callback<()>) -> AnyView {
+fn form(user: &UserSummary, clusters: &[(ClusterId, String)], open: RwSignal<bool>, reload: Callback<()>) -> AnyView {
     let (task, toasts) = (Task::new(), Toasts::get());
     let lines: Vec<(ClusterId, String, RwSignal<String>)> = choices(&user.clusters, clusters)
         .into_iter()
@@ -78,31 +87,31 @@ fn form(user: &UserSummary, clusters: &[(ClusterId, String)], open: RwSignal<boo
                 .into_any()
         })
         .collect_view();
-    let none = lines.is_empty();
+    let no_clusters = lines.is_empty();
     let (lines, id) = (StoredValue::new(lines), StoredValue::new(user.id.clone()));
     let submit = move |event: ev::SubmitEvent| {
         event.prevent_default();
         task.run(move || async move {
-            let chosen = |(cluster, _, role): &(ClusterId, String, RwSignal<String>)| {
+            let to_assignment = |(cluster, _, role): &(ClusterId, String, RwSignal<String>)| {
                 let role = role.get_untracked().parse().ok()?;
-                Some(RoleIn { cluster: cluster.clone(), role })
+                Some(RoleAssignment { cluster: cluster.clone(), role })
             };
-            let roles = lines.with_value(|lines| lines.iter().filter_map(chosen).collect());
+            let roles = lines.with_value(|lines| lines.iter().filter_map(to_assignment).collect());
             rpc::users::set_cluster_roles(id.get_value(), roles).await?;
-            toasts.say("Roles changed. The user's sessions ended.");
+            toasts.show("Roles changed. The user's sessions ended.");
             let _ = open.try_set(false);
-            again.try_run(());
+            reload.try_run(());
             Ok(())
         });
     };
     let cancel = Callback::new(move |()| open.set(false));
     view! {
         <form class="form" on:submit=submit>
-            {none.then(|| view! { <p class="muted">"No clusters yet."</p> })}
+            {no_clusters.then(|| view! { <p class="muted">"No clusters yet."</p> })}
             {selects}
             <ProblemBox problem=task.problem/>
             <div class="form-actions">
-                <Button label="Save roles" look=Look::Primary submit=true busy=task.busy disabled=none/>
+                <Button label="Save roles" variant=ButtonVariant::Primary submit=true busy=task.busy disabled=no_clusters/>
                 <Button label="Cancel" on_press=cancel/>
             </div>
         </form>
@@ -115,11 +124,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_role_in_a_cluster_that_is_gone_stays_a_line() {
+    fn lists_the_role_in_a_removed_cluster() {
         let cluster = |n: u8| ClusterId::from_random([n; 10]);
         let roles = [
-            RoleIn { cluster: cluster(1), role: ClusterRole::None },
-            RoleIn { cluster: cluster(9), role: ClusterRole::Admin },
+            RoleAssignment { cluster: cluster(1), role: ClusterRole::None },
+            RoleAssignment { cluster: cluster(9), role: ClusterRole::Admin },
         ];
         let lines = choices(&roles, &[(cluster(1), "lab".into()), (cluster(2), "prod".into())]);
         assert_eq!(

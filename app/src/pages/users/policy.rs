@@ -2,7 +2,7 @@
 
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         field::Select,
         problem::ProblemBox,
         task::Task,
@@ -12,25 +12,27 @@ use crate::{
     rpc,
 };
 use leptos::prelude::*;
-use quorate_domain::users::{LoginPolicy, RequiredFor};
+use quorate_domain::users::{LoginPolicy, TwoFactorRequirement};
 
-const CHOICES: [(RequiredFor, &str, &str); 3] = [
-    (RequiredFor::Nobody, "nobody", "nobody (optional for all users)"),
-    (RequiredFor::Admins, "admins", "admins, including cluster admins"),
-    (RequiredFor::Everyone, "everyone", "everyone"),
+const CHOICES: [(TwoFactorRequirement, &str, &str); 3] = [
+    (TwoFactorRequirement::Nobody, "nobody", "nobody (optional for all users)"),
+    (TwoFactorRequirement::Admins, "admins", "admins, including cluster admins"),
+    (TwoFactorRequirement::Everyone, "everyone", "everyone"),
 ];
 
 /// The panel.
 pub(super) fn panel(policy: LoginPolicy) -> AnyView {
-    let word = |of: RequiredFor| CHOICES.iter().find(|choice| choice.0 == of).map_or("", |choice| choice.1);
-    let value = RwSignal::new(word(policy.second_factor).to_owned());
+    let value_of = |required_for: TwoFactorRequirement| {
+        CHOICES.iter().find(|choice| choice.0 == required_for).map_or("", |choice| choice.1)
+    };
+    let value = RwSignal::new(value_of(policy.second_factor).to_owned());
     let (task, toasts) = (Task::new(), Toasts::get());
     let save = Callback::new(move |()| {
         task.run(move || async move {
-            let chosen = value.with_untracked(|value| CHOICES.iter().find(|choice| choice.1 == *value).map(|c| c.0));
-            let policy = LoginPolicy { second_factor: chosen.unwrap_or_default() };
+            let selected = value.with_untracked(|value| CHOICES.iter().find(|choice| choice.1 == *value).map(|c| c.0));
+            let policy = LoginPolicy { second_factor: selected.unwrap_or_default() };
             rpc::users::set_login_policy(policy).await?;
-            toasts.say("Saved. Applies from each user's next login.");
+            toasts.show("Saved. Applies from each user's next login.");
             Ok(())
         });
     });
@@ -41,7 +43,7 @@ pub(super) fn panel(policy: LoginPolicy) -> AnyView {
             <div class="form">
                 <Select label="Require two-factor authentication for" name="second_factor" value=value options=options hint="Affected users must set it up at their next login before they can continue."/>
                 <ProblemBox problem=task.problem/>
-                <div class="form-actions"><Button label="Save" look=Look::Primary busy=task.busy on_press=save/></div>
+                <div class="form-actions"><Button label="Save" variant=ButtonVariant::Primary busy=task.busy on_press=save/></div>
             </div>
         </section>
     }

@@ -38,8 +38,8 @@ impl OptionFields {
     pub(super) fn get(self) -> Option<ImportOptions> {
         let (format, decode) = (self.format.try_get()?, self.decode.try_get()?);
         Some(ImportOptions {
-            format: ImportFormat::ALL.into_iter().find(|known| known.as_str() == format),
-            decode: ImportDecoding::ALL.into_iter().find(|known| known.as_str() == decode),
+            format: ImportFormat::ALL.into_iter().find(|candidate| candidate.as_str() == format),
+            decode: ImportDecoding::ALL.into_iter().find(|candidate| candidate.as_str() == decode),
             literal_backslashes: self.literal_backslashes.try_get()?,
         })
     }

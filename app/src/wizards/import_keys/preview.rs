@@ -2,14 +2,14 @@
 //! and the mode that are chosen now; an answer to another question is dropped. A file is looked through a part at a time, so that it can
 //! be stopped; the import itself needs none of it.
 
-use super::Importing;
+use super::ImportWizard;
 use crate::{
     components::{
         badge::Tone,
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         empty::empty_state,
         icon::Icon,
-        key_difference::{asking, difference},
+        key_difference::{diff_loader, key_difference_item},
         keyed::keyed,
         problem::ProblemBox,
         task::Task,
@@ -21,52 +21,52 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action, KeyFileId,
-    keys::{FilePlace, ImportChange, ImportMode, ImportPreview, ImportWhat, PreviewQuery},
-    wide::Wide,
+    json_u64::JsonU64,
+    keys::{FileCursor, ImportAction, ImportChange, ImportMode, ImportPreview, PreviewQuery},
 };
 
 /// Problems that are shown.
-const PROBLEMS: usize = 100;
+const MAX_PROBLEMS: usize = 100;
 
 /// A preview as it is being read.
 #[derive(Clone, Copy)]
 pub(super) struct Preview {
-    told: RwSignal<Option<ImportPreview>>,
+    result: RwSignal<Option<ImportPreview>>,
     stopped: RwSignal<bool>,
     task: Task,
     /// Names more keys. It is another task: a choice that is made meanwhile is asked about at once.
-    naming: Task,
+    names_task: Task,
 }
 
 /// What is previewed.
-type Wanted = (KeyFileId, ImportMode);
+type Selection = (KeyFileId, ImportMode);
 
 impl Preview {
     /// Nothing was asked.
     pub(super) fn new() -> Self {
-        Self { told: RwSignal::new(None), stopped: RwSignal::new(false), task: Task::new(), naming: Task::new() }
+        Self { result: RwSignal::new(None), stopped: RwSignal::new(false), task: Task::new(), names_task: Task::new() }
     }
 
     /// Asks about what `importing` has chosen from its beginning; and on and on, as long as something else is chosen meanwhile.
-    pub(super) fn ask(self, importing: Importing) {
-        self.told.set(None);
-        self.go_on(importing);
+    pub(super) fn restart(self, wizard: ImportWizard) {
+        self.result.set(None);
+        self.resume(wizard);
     }
 
-    fn go_on(self, importing: Importing) {
+    fn resume(self, wizard: ImportWizard) {
         self.stopped.set(false);
         self.task.run(move || async move {
-            while let (Some((file, mode)), Some(from)) = (importing.wanted(), self.from()) {
+            while let (Some((file, mode)), Some(from)) = (wizard.selection(), self.cursor()) {
                 let query = PreviewQuery { mode, from, names: false };
-                let told = rpc::keys::preview_import(importing.cluster.get_value(), file.clone(), query).await;
+                let chunk = rpc::keys::preview_import(wizard.cluster.get_value(), file.clone(), query).await;
                 // Of another choice nothing was told yet: that one begins anew.
-                if importing.wanted() != Some((file, mode)) || self.from() != Some(from) {
+                if wizard.selection() != Some((file, mode)) || self.cursor() != Some(from) {
                     continue;
                 }
-                let told = told?;
-                let more = told.next.is_some();
-                let _ = self.told.try_update(|known| add(known.get_or_insert_default(), told));
-                if !more || self.stopped.try_get_untracked() != Some(false) {
+                let chunk = chunk?;
+                let has_more = chunk.next.is_some();
+                let _ = self.result.try_update(|merged| merge_chunk(merged.get_or_insert_default(), chunk));
+                if !has_more || self.stopped.try_get_untracked() != Some(false) {
                     break;
                 }
             }
@@ -75,21 +75,21 @@ impl Preview {
     }
 
     /// Where the next question begins; none when the page is gone.
-    fn from(self) -> Option<Option<FilePlace>> {
-        self.told.try_with_untracked(|told| told.as_ref().and_then(|told| told.next))
+    fn cursor(self) -> Option<Option<FileCursor>> {
+        self.result.try_with_untracked(|result| result.as_ref().and_then(|result| result.next))
     }
 
     /// Names the next keys that differ.
-    fn more(self, importing: Importing, (file, mode): Wanted, from: FilePlace) {
-        self.naming.run(move || {
+    fn load_more(self, wizard: ImportWizard, (file, mode): Selection, from: FileCursor) {
+        self.names_task.run(move || {
             let file = file.clone();
             async move {
                 let query = PreviewQuery { mode, from: Some(from), names: true };
-                let next = rpc::keys::preview_import(importing.cluster.get_value(), file.clone(), query).await?;
-                if importing.wanted() == Some((file, mode)) {
-                    let _ = self.told.try_update(|told| {
-                        if let Some(told) = told {
-                            name(told, next);
+                let next = rpc::keys::preview_import(wizard.cluster.get_value(), file.clone(), query).await?;
+                if wizard.selection() == Some((file, mode)) {
+                    let _ = self.result.try_update(|result| {
+                        if let Some(result) = result {
+                            append_names(result, next);
                         }
                     });
                 }
@@ -99,22 +99,24 @@ impl Preview {
     }
 
     /// The panel.
-    pub(super) fn view(self, importing: Importing) -> AnyView {
-        let progress =
-            memo(move || self.told.with(|told| told.as_ref().map_or((0, 0), |told| (told.looked.0, told.of.0))));
-        let rest = memo(move || self.told.with(|told| told.as_ref().is_some_and(|told| told.next.is_some())));
+    pub(super) fn view(self, wizard: ImportWizard) -> AnyView {
+        let progress = memo(move || {
+            self.result.with(|result| result.as_ref().map_or((0, 0), |result| (result.scanned.0, result.total.0)))
+        });
+        let has_more =
+            memo(move || self.result.with(|result| result.as_ref().is_some_and(|result| result.next.is_some())));
         let stop = Callback::new(move |()| self.stopped.set(true));
-        let go_on = Callback::new(move |()| self.go_on(importing));
-        let state = memo(move || (self.task.busy.get(), rest.get()));
+        let resume = Callback::new(move |()| self.resume(wizard));
+        let state = memo(move || (self.task.busy.get(), has_more.get()));
         let running = move || {
             match state.get() {
             (true, false) => view! { <p class="muted">"Comparing the file with the cluster…"</p> }.boxed(),
             (true, true) => {
-                let (looked, of) = (move || progress.get().0.to_string(), move || progress.get().1.max(1).to_string());
+                let (checked, total) = (move || progress.get().0.to_string(), move || progress.get().1.max(1).to_string());
                 view! {
                     <div class="compare-run">
-                        <progress value={move || looked()} max={move || of()} aria-label="Records checked"></progress>
-                        <span class="muted">{move || looked_words(progress.get())}</span>
+                        <progress value={move || checked()} max={move || total()} aria-label="Records checked"></progress>
+                        <span class="muted">{move || progress_message(progress.get())}</span>
                         <Button label="Stop" on_press=stop/>
                     </div>
                 }
@@ -122,54 +124,56 @@ impl Preview {
             }
             (false, true) => view! {
                 <div class="compare-run">
-                    <span class="muted">{move || looked_words(progress.get())}". You can start the import without finishing the preview."</span>
-                    <Button label="Continue" on_press=go_on/>
+                    <span class="muted">{move || progress_message(progress.get())}". You can start the import without finishing the preview."</span>
+                    <Button label="Continue" on_press=resume/>
                 </div>
             }
             .boxed(),
             (false, false) => ().into_any(),
         }
         };
-        let counts = memo(move || self.told.with(|told| told.as_ref().map(words)));
-        let idle = memo(move || self.told.with(|told| told.as_ref().is_some_and(idle)));
-        let idle = move || {
-            idle.get().then(|| {
+        let counts = memo(move || self.result.with(|result| result.as_ref().map(count_summary)));
+        let no_changes = memo(move || self.result.with(|result| result.as_ref().is_some_and(changes_nothing)));
+        let no_changes = move || {
+            no_changes.get().then(|| {
                 empty_state("No changes", "No keys would be created or overwritten in this mode.", ().into_any())
             })
         };
-        let problems =
-            memo(move || self.told.with(|told| told.as_ref().map_or_else(Vec::new, |told| told.problems.clone())));
-        let wrong = move || problems.with(|problems| (!problems.is_empty()).then(|| problem_list(problems)));
-        let items = move || self.told.with(|told| told.as_ref().map_or_else(Vec::new, |told| told.sample.clone()));
-        let next = memo(move || self.told.with(|told| told.as_ref().and_then(|told| told.unnamed)));
-        let more = Callback::new(move |()| {
-            if let (Some(wanted), Some(from)) = (importing.wanted(), next.get_untracked()) {
-                self.more(importing, wanted, from);
+        let problems = memo(move || {
+            self.result.with(|result| result.as_ref().map_or_else(Vec::new, |result| result.problems.clone()))
+        });
+        let problem_panel = move || problems.with(|problems| (!problems.is_empty()).then(|| problem_list(problems)));
+        let items =
+            move || self.result.with(|result| result.as_ref().map_or_else(Vec::new, |result| result.sample.clone()));
+        let next = memo(move || self.result.with(|result| result.as_ref().and_then(|result| result.first_unlisted)));
+        let show_more = Callback::new(move |()| {
+            if let (Some(selection), Some(from)) = (wizard.selection(), next.get_untracked()) {
+                self.load_more(wizard, selection, from);
             }
         });
-        let more = move || {
+        let show_more = move || {
             next.get()
-                .map(|_| view! { <Button label="Show more" look=Look::Bare busy=self.naming.busy on_press=more/> })
+                .map(|_| view! { <Button label="Show more" variant=ButtonVariant::Bare busy=self.names_task.busy on_press=show_more/> })
         };
-        let cluster = importing.cluster.get_value();
-        let values = Session::get().may_in(Some(&cluster), Action::ReadValues);
+        let cluster = wizard.cluster.get_value();
+        let can_read_values = Session::get().can_in(Some(&cluster), Action::ReadValues);
         view! {
             <section class="panel" aria-label="Preview">
                 <h2>"Preview"</h2>
                 <ProblemBox problem=self.task.problem/>
                 <p role="status">{move || counts.get()}</p>
                 {move || running()}
-                {move || wrong()}
-                {move || idle()}
+                {move || problem_panel()}
+                {move || no_changes()}
                 <ul class="differences">
                     {keyed(
                         items,
-                        |change: &ImportChange| format!("{} {}", change.what.as_str(), change.key),
-                        move |change| line(importing, change, values),
+                        |change: &ImportChange| format!("{} {}", change.action.as_str(), change.key),
+                        move |change| change_row(wizard, change, can_read_values),
                     )}
                 </ul>
-                <ProblemBox problem=self.naming.problem/>
-                {move || more()}
+                <ProblemBox problem=self.names_task.problem/>
+                {move || show_more()}
             </section>
         }
         .boxed()
@@ -177,55 +181,67 @@ impl Preview {
 }
 
 /// Adds what was seen in the next part of the file.
-fn add(told: &mut ImportPreview, next: ImportPreview) {
-    let ImportPreview { looked, of, adds, changes, same, skipped, problems, sample, unnamed, next, parsed: _ } = next;
-    for (sum, more) in [
-        (&mut told.looked, looked),
-        (&mut told.adds, adds),
-        (&mut told.changes, changes),
-        (&mut told.same, same),
-        (&mut told.skipped, skipped),
+fn merge_chunk(result: &mut ImportPreview, next: ImportPreview) {
+    let ImportPreview {
+        scanned: checked,
+        total,
+        adds,
+        changes,
+        same,
+        skipped,
+        problems,
+        sample,
+        first_unlisted: unnamed,
+        next,
+        parsed: _,
+    } = next;
+    for (sum, amount) in [
+        (&mut result.scanned, checked),
+        (&mut result.adds, adds),
+        (&mut result.changes, changes),
+        (&mut result.same, same),
+        (&mut result.skipped, skipped),
     ] {
-        sum.0 += more.0;
+        sum.0 += amount.0;
     }
-    told.problems.extend(problems);
-    told.problems.truncate(PROBLEMS);
+    result.problems.extend(problems);
+    result.problems.truncate(MAX_PROBLEMS);
     // After a gap in the names, more of them would hide it.
-    if told.unnamed.is_none() {
-        told.sample.extend(sample);
-        told.unnamed = unnamed;
+    if result.first_unlisted.is_none() {
+        result.sample.extend(sample);
+        result.first_unlisted = unnamed;
     }
-    (told.of, told.next) = (of, next);
+    (result.total, result.next) = (total, next);
 }
 
 /// Adds the names of the next keys, which are counted already.
-fn name(told: &mut ImportPreview, next: ImportPreview) {
-    told.sample.extend(next.sample);
-    told.unnamed = next.next;
+fn append_names(result: &mut ImportPreview, next: ImportPreview) {
+    result.sample.extend(next.sample);
+    result.first_unlisted = next.next;
 }
 
 /// `Looked at 340 000 of 1 000 000 records`.
-fn looked_words((looked, of): (u64, u64)) -> String {
-    format!("Checked {} of {} records", format::count(looked), format::count(of))
+fn progress_message((checked, total): (u64, u64)) -> String {
+    format!("Checked {} of {} records", format::count(checked), format::count(total))
 }
 
-fn line(importing: Importing, change: &ImportChange, values: bool) -> AnyView {
-    let (tone, words) = match change.what {
-        ImportWhat::Add => (Tone::Ok, "create"),
-        ImportWhat::Change => (Tone::Risk, "overwrite"),
-        ImportWhat::Same => (Tone::Quiet, "unchanged"),
-        ImportWhat::Skip => (Tone::Quiet, "skip"),
+fn change_row(wizard: ImportWizard, change: &ImportChange, can_read_values: bool) -> AnyView {
+    let (tone, label) = match change.action {
+        ImportAction::Add => (Tone::Ok, "create"),
+        ImportAction::Change => (Tone::Risk, "overwrite"),
+        ImportAction::Same => (Tone::Quiet, "unchanged"),
+        ImportAction::Skip => (Tone::Quiet, "skip"),
     };
-    let file = importing.wanted().map(|(file, _)| file).filter(|_| values);
-    let ask =
-        file.map(|file| asking(move |key| rpc::keys::import_diff(importing.cluster.get_value(), file.clone(), key)));
-    difference(&change.key, (tone, words), format!("line {}", format::count(change.line.0)), ask)
+    let file = wizard.selection().map(|(file, _)| file).filter(|_| can_read_values);
+    let load_diff =
+        file.map(|file| diff_loader(move |key| rpc::keys::import_diff(wizard.cluster.get_value(), file.clone(), key)));
+    key_difference_item(&change.key, (tone, label), format!("line {}", format::count(change.line.0)), load_diff)
 }
 
-fn problem_list(problems: &[(Wide, String)]) -> AnyView {
+fn problem_list(problems: &[(JsonU64, String)]) -> AnyView {
     let lines = problems
         .iter()
-        .map(|(line, why)| view! { <li>{format!("Line {}: {why}", line.0)}</li> }.boxed())
+        .map(|(line, reason)| view! { <li>{format!("Line {}: {reason}", line.0)}</li> }.boxed())
         .collect_view();
     view! {
         <div class="note tone-bad" role="group" aria-label="Problems">
@@ -240,15 +256,19 @@ fn problem_list(problems: &[(Wide, String)]) -> AnyView {
 }
 
 /// `3 are made · 2 are replaced · 10 have their value already · 1 stays`.
-fn words(told: &ImportPreview) -> String {
-    let counts =
-        [(told.adds, "to create"), (told.changes, "to overwrite"), (told.skipped, "to skip"), (told.same, "unchanged")];
-    counts.map(|(count, words)| format!("{} {words}", format::count(count.0))).join(" · ")
+fn count_summary(result: &ImportPreview) -> String {
+    let counts = [
+        (result.adds, "to create"),
+        (result.changes, "to overwrite"),
+        (result.skipped, "to skip"),
+        (result.same, "unchanged"),
+    ];
+    counts.map(|(count, label)| format!("{} {label}", format::count(count.0))).join(" · ")
 }
 
 /// Nothing is wrong, and nothing would be done.
-fn idle(told: &ImportPreview) -> bool {
-    told.next.is_none() && told.adds.0 + told.changes.0 == 0 && told.problems.is_empty()
+fn changes_nothing(result: &ImportPreview) -> bool {
+    result.next.is_none() && result.adds.0 + result.changes.0 == 0 && result.problems.is_empty()
 }
 
 #[cfg(test)]
@@ -256,41 +276,52 @@ mod tests {
     use super::*;
     use quorate_domain::keys::Key;
 
-    fn place(skip: u32) -> Option<FilePlace> {
-        Some(FilePlace { skip, ..FilePlace::default() })
+    fn position(skip: u32) -> Option<FileCursor> {
+        Some(FileCursor { skip, ..FileCursor::default() })
     }
 
-    fn part(names: &[&str], unnamed: Option<FilePlace>, next: Option<FilePlace>) -> ImportPreview {
-        let change = |name: &&str| ImportChange { key: Key::raw(name), what: ImportWhat::Add, line: Wide(1) };
+    fn preview_chunk(names: &[&str], unnamed: Option<FileCursor>, next: Option<FileCursor>) -> ImportPreview {
+        let change = |name: &&str| ImportChange { key: Key::raw(name), action: ImportAction::Add, line: JsonU64(1) };
         let sample = names.iter().map(change).collect();
-        let (looked, of) = (Wide(1000), Wide(3000));
-        ImportPreview { looked, of, adds: Wide(300), sample, unnamed, next, ..ImportPreview::default() }
+        let (checked, total) = (JsonU64(1000), JsonU64(3000));
+        ImportPreview {
+            scanned: checked,
+            total,
+            adds: JsonU64(300),
+            sample,
+            first_unlisted: unnamed,
+            next,
+            ..ImportPreview::default()
+        }
     }
 
     #[test]
-    fn parts_of_a_file_add_up_and_names_go_on_where_they_ended() {
-        let mut told = ImportPreview::default();
-        add(&mut told, part(&["a"], None, place(1)));
-        add(&mut told, part(&["b"], place(7), place(2)));
-        add(&mut told, part(&["z"], None, None));
-        assert_eq!((told.looked, told.adds, told.next, told.unnamed), (Wide(3000), Wide(900), None, place(7)));
-        assert_eq!(told.sample.len(), 2, "between b and z there are others");
-        name(&mut told, part(&["c", "d"], None, place(9)));
-        assert_eq!((told.sample.len(), told.unnamed, told.adds), (4, place(9), Wide(900)));
-        name(&mut told, part(&["z"], None, None));
-        assert_eq!((told.sample.len(), told.unnamed), (5, None));
-        let said = words(&told).replace('\u{202f}', " ");
+    fn merges_import_chunks_and_continues_the_name_list() {
+        let mut result = ImportPreview::default();
+        merge_chunk(&mut result, preview_chunk(&["a"], None, position(1)));
+        merge_chunk(&mut result, preview_chunk(&["b"], position(7), position(2)));
+        merge_chunk(&mut result, preview_chunk(&["z"], None, None));
+        assert_eq!(
+            (result.scanned, result.adds, result.next, result.first_unlisted),
+            (JsonU64(3000), JsonU64(900), None, position(7))
+        );
+        assert_eq!(result.sample.len(), 2, "between b and z there are others");
+        append_names(&mut result, preview_chunk(&["c", "d"], None, position(9)));
+        assert_eq!((result.sample.len(), result.first_unlisted, result.adds), (4, position(9), JsonU64(900)));
+        append_names(&mut result, preview_chunk(&["z"], None, None));
+        assert_eq!((result.sample.len(), result.first_unlisted), (5, None));
+        let summary = count_summary(&result).replace('\u{202f}', " ");
         let counts = "900 to create · 0 to overwrite · 0 to skip · 0 unchanged";
-        assert_eq!(said, counts);
-        let looked = looked_words((told.looked.0, told.of.0)).replace('\u{202f}', " ");
-        assert_eq!(looked, "Checked 3 000 of 3 000 records");
+        assert_eq!(summary, counts);
+        let checked = progress_message((result.scanned.0, result.total.0)).replace('\u{202f}', " ");
+        assert_eq!(checked, "Checked 3 000 of 3 000 records");
     }
 
     #[test]
-    fn a_file_that_changes_nothing_is_told_from_one_that_is_wrong() {
-        let mut told = ImportPreview { skipped: Wide(3), ..ImportPreview::default() };
-        assert!(idle(&told));
-        told.problems.push((Wide(17), "the key is empty".into()));
-        assert!(!idle(&told));
+    fn distinguishes_an_import_without_changes_from_an_invalid_one() {
+        let mut result = ImportPreview { skipped: JsonU64(3), ..ImportPreview::default() };
+        assert!(changes_nothing(&result));
+        result.problems.push((JsonU64(17), "the key is empty".into()));
+        assert!(!changes_nothing(&result));
     }
 }

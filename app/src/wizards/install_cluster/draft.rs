@@ -13,7 +13,7 @@ use quorate_domain::{
 
 /// Everything that was typed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::wizards) struct Draft {
+pub(in crate::wizards) struct InstallDraft {
     pub(super) name: String,
     pub(super) members: Vec<InstallMember>,
     pub(super) version: String,
@@ -23,7 +23,7 @@ pub(in crate::wizards) struct Draft {
     pub(super) client_port: String,
     pub(super) peer_port: String,
     pub(super) token: String,
-    pub(super) reach: String,
+    pub(super) connection_mode: String,
     pub(super) quota_mib: String,
     pub(super) compaction_hours: String,
     pub(super) heartbeat: String,
@@ -33,25 +33,25 @@ pub(in crate::wizards) struct Draft {
     pub(super) tls: bool,
 }
 
-impl Draft {
+impl InstallDraft {
     /// The defaults, with the newest version that is offered, a daily backup and TLS.
     pub(super) fn new() -> Self {
-        let p = InstallParams::new("", Vec::new());
+        let defaults = InstallParams::new("", Vec::new());
         Self {
-            name: p.name,
+            name: defaults.name,
             members: Vec::new(),
-            version: OFFERED.first().copied().unwrap_or(p.version).to_string(),
+            version: OFFERED.first().copied().unwrap_or(defaults.version).to_string(),
             source: "download".into(),
-            download_url: p.download_url,
-            data_dir: p.data_dir,
-            client_port: p.client_port.to_string(),
-            peer_port: p.peer_port.to_string(),
-            token: p.token,
-            reach: "direct".into(),
-            quota_mib: (p.quota.0 / MIB).to_string(),
-            compaction_hours: p.auto_compaction_hours.to_string(),
-            heartbeat: p.heartbeat_millis.to_string(),
-            election: p.election_millis.to_string(),
+            download_url: defaults.download_url,
+            data_dir: defaults.data_dir,
+            client_port: defaults.client_port.to_string(),
+            peer_port: defaults.peer_port.to_string(),
+            token: defaults.token,
+            connection_mode: "direct".into(),
+            quota_mib: (defaults.quota.0 / MIB).to_string(),
+            compaction_hours: defaults.auto_compaction_hours.to_string(),
+            heartbeat: defaults.heartbeat_millis.to_string(),
+            election: defaults.election_millis.to_string(),
             snapshot_count: String::new(),
             daily_backup: true,
             tls: true,
@@ -64,27 +64,29 @@ impl Draft {
     /// Every field that is wrong.
     pub(in crate::wizards) fn params(&self) -> Result<InstallParams, Vec<FieldError>> {
         let mut errors = Vec::new();
-        let members = self.members.iter().map(wizards::trimmed).collect();
+        let members = self.members.iter().map(wizards::trim_member).collect();
         let mut params = InstallParams::new(self.name.trim(), members);
         match self.version.trim().parse::<Version>() {
             Ok(version) => params.version = version,
             Err(message) => errors.push(FieldError { field: "version".into(), message }),
         }
-        params.source = wizards::source(&self.source);
-        params.reach = wizards::reach(&self.reach);
+        params.source = wizards::parse_binary_source(&self.source);
+        params.reach = wizards::parse_connection_mode(&self.connection_mode);
         params.daily_backup = self.daily_backup;
         params.scheme = if self.tls { Scheme::Https } else { Scheme::Http };
         self.download_url.trim().clone_into(&mut params.download_url);
         self.data_dir.trim().clone_into(&mut params.data_dir);
         self.token.trim().clone_into(&mut params.token);
-        number(&self.client_port, "client_port", &mut errors, |n| params.client_port = n);
-        number(&self.peer_port, "peer_port", &mut errors, |n| params.peer_port = n);
-        number(&self.quota_mib, "quota", &mut errors, |n: u64| params.quota = n.saturating_mul(MIB).into());
-        number(&self.compaction_hours, "auto_compaction_hours", &mut errors, |n| params.auto_compaction_hours = n);
-        number(&self.heartbeat, "heartbeat_millis", &mut errors, |n| params.heartbeat_millis = n);
-        number(&self.election, "election_millis", &mut errors, |n| params.election_millis = n);
+        parse_number(&self.client_port, "client_port", &mut errors, |n| params.client_port = n);
+        parse_number(&self.peer_port, "peer_port", &mut errors, |n| params.peer_port = n);
+        parse_number(&self.quota_mib, "quota", &mut errors, |n: u64| params.quota = n.saturating_mul(MIB).into());
+        parse_number(&self.compaction_hours, "auto_compaction_hours", &mut errors, |n| {
+            params.auto_compaction_hours = n
+        });
+        parse_number(&self.heartbeat, "heartbeat_millis", &mut errors, |n| params.heartbeat_millis = n);
+        parse_number(&self.election, "election_millis", &mut errors, |n| params.election_millis = n);
         if !self.snapshot_count.trim().is_empty() {
-            number(&self.snapshot_count, "snapshot_count", &mut errors, |n| params.snapshot_count = Some(n));
+            parse_number(&self.snapshot_count, "snapshot_count", &mut errors, |n| params.snapshot_count = Some(n));
         }
         errors.extend(params.validate());
         if errors.is_empty() { Ok(params) } else { Err(errors) }
@@ -95,13 +97,13 @@ impl Draft {
     /// # Errors
     /// As [`Draft::params`].
     pub(super) fn request(&self) -> Result<PlanRequest, Vec<FieldError>> {
-        wizards::request(OperationKind::InstallCluster, &self.params()?)
+        wizards::plan_request(OperationKind::InstallCluster, &self.params()?)
     }
 }
 
-fn number<N: std::str::FromStr>(text: &str, field: &str, errors: &mut Vec<FieldError>, put: impl FnOnce(N)) {
+fn parse_number<N: std::str::FromStr>(text: &str, field: &str, errors: &mut Vec<FieldError>, set: impl FnOnce(N)) {
     match text.trim().parse() {
-        Ok(value) => put(value),
+        Ok(value) => set(value),
         Err(_) => {
             errors.push(FieldError { field: field.into(), message: "Enter a whole number in the allowed range".into() })
         }
@@ -112,27 +114,27 @@ fn number<N: std::str::FromStr>(text: &str, field: &str, errors: &mut Vec<FieldE
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::cluster::Reach;
+    use quorate_domain::cluster::ConnectionMode;
     use quorate_domain::install::BinarySource;
 
-    fn draft() -> Draft {
+    fn draft() -> InstallDraft {
         let member =
             |n: u8| InstallMember { host: sample::host(n).id, name: format!("lab{n}"), address: String::new() };
-        Draft { name: " demo ".into(), members: vec![member(1), member(2), member(3)], ..Draft::new() }
+        InstallDraft { name: " demo ".into(), members: vec![member(1), member(2), member(3)], ..InstallDraft::new() }
     }
 
     #[test]
-    fn the_defaults_make_valid_parameters_of_the_newest_offered_version() {
+    fn install_defaults_are_valid_and_use_the_newest_version() {
         let params = draft().params().expect("valid");
         assert_eq!((params.name.as_str(), params.members.len()), ("demo", 3));
         assert_eq!(Some(&params.version), OFFERED.first());
         let defaults = InstallParams::new("demo", params.members.clone());
-        let same = InstallParams { version: params.version, daily_backup: true, scheme: Scheme::Https, ..defaults };
-        assert_eq!(params, same, "everything else is the domain's default");
+        let expected = InstallParams { version: params.version, daily_backup: true, scheme: Scheme::Https, ..defaults };
+        assert_eq!(params, expected, "everything else is the domain's default");
     }
 
     #[test]
-    fn what_cannot_be_read_and_what_is_not_allowed_is_named_at_its_field() {
+    fn reports_parse_and_validation_errors_by_field() {
         let mut draft = draft();
         draft.version = "latest".into();
         draft.client_port = "http".into();
@@ -143,16 +145,16 @@ mod tests {
     }
 
     #[test]
-    fn choices_reach_the_request() {
+    fn install_request_contains_the_selected_options() {
         let mut draft = draft();
-        (draft.source, draft.reach, draft.quota_mib) = ("push".into(), "ssh".into(), "512".into());
+        (draft.source, draft.connection_mode, draft.quota_mib) = ("push".into(), "ssh".into(), "512".into());
         draft.snapshot_count = "5000".into();
         (draft.daily_backup, draft.tls) = (false, false);
         let request = draft.request().expect("valid");
         assert_eq!(request.kind, "install_cluster");
-        let back: InstallParams = serde_json::from_value(request.params).expect("params");
-        assert_eq!((back.source, back.reach), (BinarySource::Push, Reach::Ssh));
-        assert_eq!((back.quota.0, back.snapshot_count), (512 * MIB, Some(5000)));
-        assert_eq!((back.daily_backup, back.scheme), (false, Scheme::Http));
+        let parsed: InstallParams = serde_json::from_value(request.params).expect("params");
+        assert_eq!((parsed.source, parsed.reach), (BinarySource::Push, ConnectionMode::Ssh));
+        assert_eq!((parsed.quota.0, parsed.snapshot_count), (512 * MIB, Some(5000)));
+        assert_eq!((parsed.daily_backup, parsed.scheme), (false, Scheme::Http));
     }
 }

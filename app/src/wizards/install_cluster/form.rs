@@ -1,39 +1,39 @@
 //! The wizard's fields as signals, and how they are laid out. Invariant: nothing is decided here; `draft` decides.
 
 use super::{
-    choose::{host_choice, version_choice},
-    draft::Draft,
-    offer::Offer,
+    draft::InstallDraft,
+    offer::VersionOffer,
+    pickers::{host_picker, version_picker},
 };
 use crate::{
     components::{
-        button::{Button, Look, link_button},
+        button::{Button, ButtonVariant, link_button},
         empty::empty_state,
         field::{CheckBox, Field, Select},
-        host_choice::HostChoice,
+        host_choice::HostPicker,
         problem::ProblemBox,
         task::Task,
     },
     data::Boxed,
     routes,
-    wizards::{SourceFields, reach_options},
+    wizards::{SourceFields, connection_options},
 };
 use leptos::prelude::*;
 use quorate_domain::host::HostSummary;
 
 /// What was typed, field by field.
 #[derive(Clone, Copy)]
-pub(in crate::wizards) struct Form {
-    pub(super) choice: HostChoice,
+pub(in crate::wizards) struct InstallForm {
+    pub(super) picker: HostPicker,
     pub(in crate::wizards) name: RwSignal<String>,
     pub(in crate::wizards) version: RwSignal<String>,
-    pub(super) offer: Offer,
+    pub(super) offer: VersionOffer,
     source: SourceFields,
     data_dir: RwSignal<String>,
     client_port: RwSignal<String>,
     peer_port: RwSignal<String>,
     token: RwSignal<String>,
-    reach: RwSignal<String>,
+    connection_mode: RwSignal<String>,
     quota_mib: RwSignal<String>,
     compaction_hours: RwSignal<String>,
     heartbeat: RwSignal<String>,
@@ -44,39 +44,39 @@ pub(in crate::wizards) struct Form {
     pub(in crate::wizards) task: Task,
 }
 
-impl Form {
+impl InstallForm {
     /// An untouched form.
     pub(in crate::wizards) fn new(hosts: Vec<HostSummary>) -> Self {
-        let (d, task) = (Draft::new(), Task::new());
-        let (version, source) = (RwSignal::new(d.version), SourceFields::new());
-        let choice = HostChoice::new(hosts, task, usize::MAX, Vec::new());
+        let (defaults, task) = (InstallDraft::new(), Task::new());
+        let (version, source) = (RwSignal::new(defaults.version), SourceFields::new());
+        let picker = HostPicker::new(hosts, task, usize::MAX, Vec::new());
         Self {
-            choice,
-            name: RwSignal::new(d.name),
+            picker,
+            name: RwSignal::new(defaults.name),
             version,
-            offer: Offer::follow(source, choice, version),
+            offer: VersionOffer::track(source, picker, version),
             source,
-            data_dir: RwSignal::new(d.data_dir),
-            client_port: RwSignal::new(d.client_port),
-            peer_port: RwSignal::new(d.peer_port),
-            token: RwSignal::new(d.token),
-            reach: RwSignal::new(d.reach),
-            quota_mib: RwSignal::new(d.quota_mib),
-            compaction_hours: RwSignal::new(d.compaction_hours),
-            heartbeat: RwSignal::new(d.heartbeat),
-            election: RwSignal::new(d.election),
-            snapshot_count: RwSignal::new(d.snapshot_count),
-            daily_backup: RwSignal::new(d.daily_backup),
-            tls: RwSignal::new(d.tls),
+            data_dir: RwSignal::new(defaults.data_dir),
+            client_port: RwSignal::new(defaults.client_port),
+            peer_port: RwSignal::new(defaults.peer_port),
+            token: RwSignal::new(defaults.token),
+            connection_mode: RwSignal::new(defaults.connection_mode),
+            quota_mib: RwSignal::new(defaults.quota_mib),
+            compaction_hours: RwSignal::new(defaults.compaction_hours),
+            heartbeat: RwSignal::new(defaults.heartbeat),
+            election: RwSignal::new(defaults.election),
+            snapshot_count: RwSignal::new(defaults.snapshot_count),
+            daily_backup: RwSignal::new(defaults.daily_backup),
+            tls: RwSignal::new(defaults.tls),
             task,
         }
     }
 
     /// What was typed.
-    pub(in crate::wizards) fn draft(self) -> Draft {
-        Draft {
+    pub(in crate::wizards) fn draft(self) -> InstallDraft {
+        InstallDraft {
             name: self.name.get_untracked(),
-            members: self.choice.members.get_untracked(),
+            members: self.picker.members.get_untracked(),
             version: self.version.get_untracked(),
             source: self.source.source.get_untracked(),
             download_url: self.source.download_url.get_untracked(),
@@ -84,7 +84,7 @@ impl Form {
             client_port: self.client_port.get_untracked(),
             peer_port: self.peer_port.get_untracked(),
             token: self.token.get_untracked(),
-            reach: self.reach.get_untracked(),
+            connection_mode: self.connection_mode.get_untracked(),
             quota_mib: self.quota_mib.get_untracked(),
             compaction_hours: self.compaction_hours.get_untracked(),
             heartbeat: self.heartbeat.get_untracked(),
@@ -97,14 +97,14 @@ impl Form {
 }
 
 /// The form, with `first` above all; `submit` asks for the plan, and problems land at their fields.
-pub(in crate::wizards) fn view(form: Form, first: AnyView, submit: Callback<()>) -> AnyView {
-    if form.choice.hosts.with_untracked(Vec::is_empty) {
-        let add = link_button(Look::Primary, routes::ADD_HOSTS, "Add hosts");
+pub(in crate::wizards) fn view(form: InstallForm, header: AnyView, submit: Callback<()>) -> AnyView {
+    if form.picker.hosts.with_untracked(Vec::is_empty) {
+        let add = link_button(ButtonVariant::Primary, routes::ADD_HOSTS, "Add hosts");
         return empty_state("No hosts to install on", "Add hosts first. Most clusters have three members.", add);
     }
-    let t = form.task;
-    let folded = Signal::derive(move || {
-        t.problem.with(|p| p.as_ref().is_some_and(|p| ADVANCED.iter().any(|f| p.message_for(f).is_some())))
+    let task = form.task;
+    let has_advanced_error = Signal::derive(move || {
+        task.problem.with(|p| p.as_ref().is_some_and(|p| ADVANCED_FIELDS.iter().any(|f| p.message_for(f).is_some())))
     });
     view! {
         <form
@@ -114,37 +114,37 @@ pub(in crate::wizards) fn view(form: Form, first: AnyView, submit: Callback<()>)
                 submit.try_run(());
             }
         >
-            {first}
+            {header}
             <section class="panel" aria-label="Name">
                 <h2>"Name"</h2>
-                <Field label="Cluster name" name="name" value=form.name error=t.field("name") hint="The name shown in this console."/>
+                <Field label="Cluster name" name="name" value=form.name error=task.field_error("name") hint="The name shown in this console."/>
             </section>
             <section class="panel" aria-label="Hosts">
                 <h2>"Hosts"</h2>
-                {host_choice(form)}
+                {host_picker(form)}
             </section>
             <section class="panel" aria-label="etcd">
                 <h2>"etcd"</h2>
-                {form.source.view(t)}
-                {version_choice(form)}
+                {form.source.view(task)}
+                {version_picker(form)}
             </section>
             {security(form)}
             {backups(form)}
-            <details class="panel" open=move || folded.get()>
+            <details class="panel" open=move || has_advanced_error.get()>
                 <summary><h2>"Advanced"</h2><span class="muted">"ports, data directory and tuning"</span></summary>
                 {advanced(form)}
             </details>
-            <ProblemBox problem=t.general()/>
+            <ProblemBox problem=task.general_error()/>
             <p class="field-error" role="status">
-                {move || t.problem.with(|p| p.as_ref().is_some_and(|p| !p.fields.is_empty())).then_some("Correct the errors above.")}
+                {move || task.problem.with(|p| p.as_ref().is_some_and(|p| !p.fields.is_empty())).then_some("Correct the errors above.")}
             </p>
-            <div class="form-actions"><Button label="Review the plan" look=Look::Primary submit=true busy=t.busy/></div>
+            <div class="form-actions"><Button label="Review the plan" variant=ButtonVariant::Primary submit=true busy=task.busy/></div>
         </form>
     }
     .boxed()
 }
 
-fn security(form: Form) -> AnyView {
+fn security(form: InstallForm) -> AnyView {
     view! {
         <section class="panel" aria-label="Security">
             <h2>"Security"</h2>
@@ -155,7 +155,7 @@ fn security(form: Form) -> AnyView {
     .boxed()
 }
 
-fn backups(form: Form) -> AnyView {
+fn backups(form: InstallForm) -> AnyView {
     view! {
         <section class="panel" aria-label="Backups">
             <h2>"Backups"</h2>
@@ -167,7 +167,7 @@ fn backups(form: Form) -> AnyView {
 }
 
 /// Fields below the fold: a problem with one opens it.
-const ADVANCED: [&str; 9] = [
+const ADVANCED_FIELDS: [&str; 9] = [
     "data_dir",
     "client_port",
     "peer_port",
@@ -179,21 +179,21 @@ const ADVANCED: [&str; 9] = [
     "snapshot_count",
 ];
 
-fn advanced(form: Form) -> AnyView {
-    let t = form.task;
-    let reach = reach_options();
+fn advanced(form: InstallForm) -> AnyView {
+    let task = form.task;
+    let connection_modes = connection_options();
     view! {
         <div class="form-grid">
-            <Field label="Data directory" name="data_dir" mono=true value=form.data_dir error=t.field("data_dir") hint="Use a dedicated SSD if possible."/>
-            <Select label="Connection mode" name="reach" value=form.reach options=reach hint="With SSH, the client port can stay closed to the console."/>
-            <Field label="Client port" name="client_port" value=form.client_port error=t.field("client_port")/>
-            <Field label="Peer port" name="peer_port" value=form.peer_port error=t.field("peer_port")/>
-            <Field label="Cluster token" name="token" mono=true value=form.token error=t.field("token") hint="Generated if empty. Prevents members of different clusters from joining each other."/>
-            <Field label="Quota (MiB)" name="quota" value=form.quota_mib error=t.field("quota") hint="etcd rejects writes when the database reaches this size. Default: 2048. Recommended maximum: 8192."/>
-            <Field label="Auto-compaction (hours)" name="compaction" value=form.compaction_hours error=t.field("auto_compaction_hours") hint="History kept for watchers. Use 0 (off) for Kubernetes, which compacts etcd itself."/>
-            <Field label="Heartbeat (ms)" name="heartbeat" value=form.heartbeat error=t.field("heartbeat_millis") hint="About the round-trip time between members. Use 100 within one site."/>
-            <Field label="Election timeout (ms)" name="election" value=form.election error=t.field("election_millis") hint="Usually ten times the heartbeat interval."/>
-            <Field label="Snapshot count" name="snapshot_count" value=form.snapshot_count error=t.field("snapshot_count") hint="Leave empty for etcd's default (100 000 in 3.5, 10 000 from 3.6)."/>
+            <Field label="Data directory" name="data_dir" mono=true value=form.data_dir error=task.field_error("data_dir") hint="Use a dedicated SSD if possible."/>
+            <Select label="Connection mode" name="reach" value=form.connection_mode options=connection_modes hint="With SSH, the client port can stay closed to the console."/>
+            <Field label="Client port" name="client_port" value=form.client_port error=task.field_error("client_port")/>
+            <Field label="Peer port" name="peer_port" value=form.peer_port error=task.field_error("peer_port")/>
+            <Field label="Cluster token" name="token" mono=true value=form.token error=task.field_error("token") hint="Generated if empty. Prevents members of different clusters from joining each other."/>
+            <Field label="Quota (MiB)" name="quota" value=form.quota_mib error=task.field_error("quota") hint="etcd rejects writes when the database reaches this size. Default: 2048. Recommended maximum: 8192."/>
+            <Field label="Auto-compaction (hours)" name="compaction" value=form.compaction_hours error=task.field_error("auto_compaction_hours") hint="History kept for watchers. Use 0 (off) for Kubernetes, which compacts etcd itself."/>
+            <Field label="Heartbeat (ms)" name="heartbeat" value=form.heartbeat error=task.field_error("heartbeat_millis") hint="About the round-trip time between members. Use 100 within one site."/>
+            <Field label="Election timeout (ms)" name="election" value=form.election error=task.field_error("election_millis") hint="Usually ten times the heartbeat interval."/>
+            <Field label="Snapshot count" name="snapshot_count" value=form.snapshot_count error=task.field_error("snapshot_count") hint="Leave empty for etcd's default (100 000 in 3.5, 10 000 from 3.6)."/>
         </div>
     }
     .boxed()

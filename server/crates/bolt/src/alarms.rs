@@ -3,7 +3,7 @@
 use crate::page::Page;
 
 /// The name of the bucket.
-pub(crate) const ALARMS: &[u8] = b"alarm";
+pub(crate) const ALARM_BUCKET: &[u8] = b"alarm";
 
 /// Which alarms are raised, on any member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,31 +1,31 @@
 //! What the first pages of a bolt database say: that it is one, and how long it must be. Invariant: pure, any bytes are survived.
 //! Whether its pages hang together is not looked at here.
 
-use crate::page::{HEADER, META, Meta, meta};
+use crate::page::{HEADER_BYTES, META_BYTES, Meta, parse_meta};
 #[cfg(any(test, feature = "sample"))]
 use crate::page::{MAGIC, VERSION, checksum};
 
 /// So much of the head of a file is enough: the second meta page begins at one page, and pages have at most 64 KiB.
-pub const HEAD: usize = 65_536 + HEADER + META;
+pub const HEAD_BYTES: usize = 65_536 + HEADER_BYTES + META_BYTES;
 
 /// The newest whole meta page.
-pub(crate) fn newest(head: &[u8]) -> Option<Meta> {
+pub(crate) fn newest_meta(head: &[u8]) -> Option<Meta> {
     let second = (9..=16).map(|power| 1_usize << power).filter_map(|size| {
-        let meta = meta(head.get(size..)?)?;
+        let meta = parse_meta(head.get(size..)?)?;
         (meta.page_size == size as u64).then_some(meta)
     });
-    meta(head).into_iter().chain(second).max_by_key(|meta| meta.transaction)
+    parse_meta(head).into_iter().chain(second).max_by_key(|meta| meta.transaction)
 }
 
 /// How many bytes the database must have at least by its newest whole meta page; none if it has no whole one, so is no database.
-pub fn needed(head: &[u8]) -> Option<u64> {
-    let newest = newest(head)?;
-    newest.pages.checked_mul(newest.page_size)
+pub fn min_file_size(head: &[u8]) -> Option<u64> {
+    let newest = newest_meta(head)?;
+    newest.page_count.checked_mul(newest.page_size)
 }
 
 /// A database of so many empty pages, for tests of other files.
 #[cfg(any(test, feature = "sample"))]
-pub fn database(pages: u64) -> Vec<u8> {
+pub fn sample_database(pages: u64) -> Vec<u8> {
     const PAGE: usize = 4096;
     let mut bytes = vec![0; PAGE * usize::try_from(pages).expect("few")];
     for number in 0..2_usize {
@@ -47,19 +47,19 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn one_whole_meta_page_is_enough() {
-        let mut bytes = database(5);
-        assert_eq!(needed(&bytes), Some(5 * 4096));
+    fn one_valid_meta_page_is_enough() {
+        let mut bytes = sample_database(5);
+        assert_eq!(min_file_size(&bytes), Some(5 * 4096));
         bytes[30] ^= 1;
-        assert_eq!(needed(&bytes), Some(5 * 4096), "the second page tells it");
+        assert_eq!(min_file_size(&bytes), Some(5 * 4096), "the second page tells it");
         bytes[4096 + 30] ^= 1;
-        assert_eq!(needed(&bytes), None);
+        assert_eq!(min_file_size(&bytes), None);
     }
 
     proptest! {
         #[test]
-        fn any_bytes_are_survived(bytes in proptest::collection::vec(any::<u8>(), 0..9000)) {
-            prop_assert_eq!(needed(&bytes), None);
+        fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..9000)) {
+            prop_assert_eq!(min_file_size(&bytes), None);
         }
     }
 }

@@ -16,18 +16,18 @@ mod tree;
 
 pub use alarms::Alarms;
 #[cfg(any(test, feature = "sample"))]
-pub use head::database;
-pub use head::{HEAD, needed};
-pub use page::{Line, revision_of};
-pub use streamed::{Shown, Streamed};
-pub use tree::{Said, members, said};
+pub use head::sample_database;
+pub use head::{HEAD_BYTES, min_file_size};
+pub use page::{MajorMinor, parse_revision};
+pub use streamed::{StreamMetadata, StreamScanner};
+pub use tree::{DatabaseMetadata, members, read_metadata};
 
 /// Reads parts of one file.
 #[async_trait::async_trait]
-pub trait Parts: Sync {
+pub trait ReadAt: Sync {
     /// At most `bytes` from `offset`; fewer where the file ends.
     ///
     /// # Errors
     /// In words.
-    async fn part(&self, offset: u64, bytes: usize) -> Result<Vec<u8>, String>;
+    async fn read_at(&self, offset: u64, len: usize) -> Result<Vec<u8>, String>;
 }

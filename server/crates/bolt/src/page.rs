@@ -1,41 +1,41 @@
 //! Pages of a bolt database, and what etcd writes into them. Invariant: pure; an element that reaches out of its page is none.
 
 /// What is before the elements of a page.
-pub(crate) const HEADER: usize = 16;
+pub(crate) const HEADER_BYTES: usize = 16;
 /// What stands of a meta page behind its header.
-pub(crate) const META: usize = 64;
-pub(crate) const ELEMENT: usize = 16;
+pub(crate) const META_BYTES: usize = 64;
+pub(crate) const ELEMENT_BYTES: usize = 16;
 pub(crate) const BRANCH: u16 = 0x01;
 pub(crate) const LEAF: u16 = 0x02;
 pub(crate) const IS_BUCKET: u32 = 0x01;
 pub(crate) const MAGIC: u32 = 0xED0C_DAED;
 pub(crate) const VERSION: u32 = 2;
 /// Keys, what etcd notes of itself, and what its members agreed on.
-pub(crate) const KEYS: &[u8] = b"key";
-pub(crate) const NOTES: &[u8] = b"meta";
-pub(crate) const CLUSTER: &[u8] = b"cluster";
+pub(crate) const KEY_BUCKET: &[u8] = b"key";
+pub(crate) const META_BUCKET: &[u8] = b"meta";
+pub(crate) const CLUSTER_BUCKET: &[u8] = b"cluster";
 /// What names the line of etcd that a database is of: what its members can all do (in `cluster`), and since 3.6 what its form needs
 /// (in `meta`). Both are whole versions whose last number is always 0.
-const LINES: [&[u8]; 2] = [b"clusterVersion", b"storageVersion"];
+const VERSION_KEYS: [&[u8]; 2] = [b"clusterVersion", b"storageVersion"];
 /// What stands there until members have told each other their versions.
-const UNDECIDED: Line = (3, 0);
+const INITIAL_CLUSTER_VERSION: MajorMinor = (3, 0);
 /// Among the notes: up to which revision it was compacted, or is to be. Where the newest keys were deleted and compacted away, these
 /// tell how far revisions had come; etcd takes them in the same way when it opens a database.
-pub(crate) const COMPACTED: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
+pub(crate) const COMPACTION_KEYS: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
 
-pub(crate) fn u16_at(bytes: &[u8], at: usize) -> Option<u16> {
-    Some(u16::from_le_bytes(bytes.get(at..at.checked_add(2)?)?.try_into().ok()?))
+pub(crate) fn u16_at(bytes: &[u8], offset: usize) -> Option<u16> {
+    Some(u16::from_le_bytes(bytes.get(offset..offset.checked_add(2)?)?.try_into().ok()?))
 }
 
-pub(crate) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
-    Some(u32::from_le_bytes(bytes.get(at..at.checked_add(4)?)?.try_into().ok()?))
+pub(crate) fn u32_at(bytes: &[u8], offset: usize) -> Option<u32> {
+    Some(u32::from_le_bytes(bytes.get(offset..offset.checked_add(4)?)?.try_into().ok()?))
 }
 
-pub(crate) fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
-    Some(u64::from_le_bytes(bytes.get(at..at.checked_add(8)?)?.try_into().ok()?))
+pub(crate) fn u64_at(bytes: &[u8], offset: usize) -> Option<u64> {
+    Some(u64::from_le_bytes(bytes.get(offset..offset.checked_add(8)?)?.try_into().ok()?))
 }
 
-pub(crate) fn size(number: u32) -> usize {
+pub(crate) fn to_usize(number: u32) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
@@ -49,34 +49,35 @@ pub(crate) fn checksum(bytes: &[u8]) -> u64 {
 pub(crate) struct Meta {
     pub(crate) page_size: u64,
     pub(crate) root: u64,
-    pub(crate) pages: u64,
+    pub(crate) page_count: u64,
     pub(crate) transaction: u64,
 }
 
-pub(crate) fn meta(page: &[u8]) -> Option<Meta> {
-    let meta = page.get(HEADER..HEADER + META)?;
-    let right = u32_at(meta, 0)? == MAGIC && u32_at(meta, 4)? == VERSION && u64_at(meta, 56)? == checksum(&meta[..56]);
-    right.then_some(())?;
+pub(crate) fn parse_meta(page: &[u8]) -> Option<Meta> {
+    let meta = page.get(HEADER_BYTES..HEADER_BYTES + META_BYTES)?;
+    let is_valid =
+        u32_at(meta, 0)? == MAGIC && u32_at(meta, 4)? == VERSION && u64_at(meta, 56)? == checksum(&meta[..56]);
+    is_valid.then_some(())?;
     Some(Meta {
         page_size: u32_at(meta, 8)?.into(),
         root: u64_at(meta, 16)?,
-        pages: u64_at(meta, 40)?,
+        page_count: u64_at(meta, 40)?,
         transaction: u64_at(meta, 48)?,
     })
 }
 
 /// The revision that a key of the bucket of keys, or a note of a compaction, begins with.
-pub fn revision_of(bytes: &[u8]) -> Option<u64> {
+pub fn parse_revision(bytes: &[u8]) -> Option<u64> {
     // Eight bytes of the revision, an underscore, eight bytes of a change within it.
     let main = u64::from_be_bytes(bytes.get(..8)?.try_into().ok()?);
     (bytes.get(8) == Some(&b'_') && i64::try_from(main).is_ok()).then_some(main)
 }
 
 /// Major and minor version of an etcd: `(3, 6)`.
-pub type Line = (u16, u16);
+pub type MajorMinor = (u16, u16);
 
 /// The line that a version as `3.6.0` is of.
-fn line_of(text: &[u8]) -> Option<Line> {
+fn parse_major_minor(text: &[u8]) -> Option<MajorMinor> {
     let mut numbers = std::str::from_utf8(text).ok()?.split('.').map(|number| number.parse().ok());
     Some((numbers.next()??, numbers.next()??))
 }
@@ -105,31 +106,31 @@ impl<'a> Page<'a> {
     }
 
     /// So many pages behind it belong to it.
-    pub(crate) fn more(self) -> usize {
-        u32_at(self.0, 12).map_or(0, size)
+    pub(crate) fn overflow(self) -> usize {
+        u32_at(self.0, 12).map_or(0, to_usize)
     }
 
     /// Key and page of an element of a branch.
     pub(crate) fn branch(self, i: usize) -> Option<(&'a [u8], u64)> {
-        let at = HEADER + i * ELEMENT;
-        let begin = at.checked_add(size(u32_at(self.0, at)?))?;
-        let key = self.0.get(begin..begin.checked_add(size(u32_at(self.0, at + 4)?))?)?;
-        Some((key, u64_at(self.0, at + 8)?))
+        let offset = HEADER_BYTES + i * ELEMENT_BYTES;
+        let key_start = offset.checked_add(to_usize(u32_at(self.0, offset)?))?;
+        let key = self.0.get(key_start..key_start.checked_add(to_usize(u32_at(self.0, offset + 4)?))?)?;
+        Some((key, u64_at(self.0, offset + 8)?))
     }
 
     /// Key, flags and value of an element of a leaf.
     pub(crate) fn leaf(self, i: usize) -> Option<(&'a [u8], u32, &'a [u8])> {
-        let at = HEADER + i * ELEMENT;
-        let flags = u32_at(self.0, at)?;
-        let begin = at.checked_add(size(u32_at(self.0, at + 4)?))?;
-        let middle = begin.checked_add(size(u32_at(self.0, at + 8)?))?;
-        let end = middle.checked_add(size(u32_at(self.0, at + 12)?))?;
-        Some((self.0.get(begin..middle)?, flags, self.0.get(middle..end)?))
+        let offset = HEADER_BYTES + i * ELEMENT_BYTES;
+        let flags = u32_at(self.0, offset)?;
+        let key_start = offset.checked_add(to_usize(u32_at(self.0, offset + 4)?))?;
+        let value_start = key_start.checked_add(to_usize(u32_at(self.0, offset + 8)?))?;
+        let end = value_start.checked_add(to_usize(u32_at(self.0, offset + 12)?))?;
+        Some((self.0.get(key_start..value_start)?, flags, self.0.get(value_start..end)?))
     }
 
-    pub(crate) fn found(self, key: &[u8]) -> Option<Value<'a>> {
+    pub(crate) fn get(self, key: &[u8]) -> Option<Value<'a>> {
         let mut leaves = (0..self.count()).map_while(|i| self.leaf(i));
-        leaves.find(|(found, ..)| *found == key).map(|(_, flags, data)| Value { flags, data })
+        leaves.find(|(leaf_key, ..)| *leaf_key == key).map(|(_, flags, data)| Value { flags, data })
     }
 
     /// The key of the last element of a leaf.
@@ -138,13 +139,17 @@ impl<'a> Page<'a> {
     }
 
     /// How far the notes say that revisions had come.
-    pub(crate) fn compacted(self) -> Option<u64> {
-        COMPACTED.into_iter().filter_map(|name| revision_of(self.found(name)?.data)).max()
+    pub(crate) fn compact_revision(self) -> Option<u64> {
+        COMPACTION_KEYS.into_iter().filter_map(|name| parse_revision(self.get(name)?.data)).max()
     }
 
     /// The newest line of etcd that is named here.
-    pub(crate) fn line(self) -> Option<Line> {
-        LINES.into_iter().filter_map(|name| line_of(self.found(name)?.data)).filter(|line| *line > UNDECIDED).max()
+    pub(crate) fn etcd_version(self) -> Option<MajorMinor> {
+        VERSION_KEYS
+            .into_iter()
+            .filter_map(|name| parse_major_minor(self.get(name)?.data))
+            .filter(|version| *version > INITIAL_CLUSTER_VERSION)
+            .max()
     }
 }
 
@@ -156,7 +161,7 @@ pub(crate) enum Bucket<'a> {
 
 impl<'a> Bucket<'a> {
     /// From the value that names it.
-    pub(crate) fn of(value: &Value<'a>) -> Option<Self> {
+    pub(crate) fn from_value(value: &Value<'a>) -> Option<Self> {
         if value.flags & IS_BUCKET == 0 {
             return None;
         }

@@ -6,66 +6,66 @@
 //! of it, and the walk is made at the end.
 
 use crate::{
-    HEAD,
-    alarms::{ALARMS, Alarms},
-    head::newest,
+    HEAD_BYTES,
+    alarms::{ALARM_BUCKET, Alarms},
+    head::newest_meta,
     page::{
-        BRANCH, Bucket, CLUSTER, ELEMENT, HEADER, KEYS, LEAF, Line, Meta, NOTES, Page, revision_of, size, u32_at,
-        u64_at,
+        BRANCH, Bucket, CLUSTER_BUCKET, ELEMENT_BYTES, HEADER_BYTES, KEY_BUCKET, LEAF, META_BUCKET, MajorMinor, Meta,
+        Page, parse_revision, to_usize, u32_at, u64_at,
     },
-    tree::DEEPEST,
+    tree::MAX_DEPTH,
 };
 use std::collections::BTreeMap;
 
 /// A page of more is none of etcd's: a value goes over many pages, and has a few megabytes at most.
-const PAGES_OF_ONE: usize = (32 << 20) / 4096;
+const MAX_OVERFLOW_PAGES: usize = (32 << 20) / 4096;
 /// So far from its element a key is at most.
-const FAR: u64 = 32 << 20;
+const MAX_KEY_OFFSET: u64 = 32 << 20;
 /// The longest key that is asked for: a revision and an underscore.
-const KEY: usize = 9;
+const KEY_PREFIX_BYTES: usize = 9;
 /// How pages of notes begin; old ones are passed by too.
-const FIRST_NOTES: [&[u8]; 3] = [b"confState", b"consistent_index", b"clusterVersion"];
+const METADATA_FIRST_KEYS: [&[u8]; 3] = [b"confState", b"consistent_index", b"clusterVersion"];
 
 /// What a database shows that streamed by.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Shown {
+pub struct StreamMetadata {
     /// Its newest revision; none where it is no whole database of etcd's, or has no key yet.
     pub revision: Option<u64>,
     /// The line of etcd that it is of. An older one does not start with it. None where it does not say.
-    pub line: Option<Line>,
+    pub etcd_version: Option<MajorMinor>,
     /// The alarms that are raised; none if they could not be read.
     pub alarms: Option<Alarms>,
 }
 
 /// What a walk wants of a page.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Step {
+enum PageSummary {
     #[default]
     None,
     /// A branch: the last page below it.
-    Below(u64),
+    LastChild(u64),
     /// A leaf: the revision that its last key begins with.
-    Newest(u64),
+    LastRevision(u64),
     /// A leaf without a key.
     Empty,
 }
 
-impl Step {
+impl PageSummary {
     /// In eight bytes. No page of etcd's has so high a number that it does not fit, and no revision is so far.
-    fn packed(self) -> u64 {
+    fn pack(self) -> u64 {
         let (number, kind) = match self {
             Self::None => (0, 0),
-            Self::Below(page) => (page, 1),
-            Self::Newest(revision) => (revision, 2),
+            Self::LastChild(page) => (page, 1),
+            Self::LastRevision(revision) => (revision, 2),
             Self::Empty => (0, 3),
         };
         if number >> 62 == 0 { (number << 2) | kind } else { 0 }
     }
 
-    fn unpacked(packed: u64) -> Self {
+    fn unpack(packed: u64) -> Self {
         match packed & 3 {
-            1 => Self::Below(packed >> 2),
-            2 => Self::Newest(packed >> 2),
+            1 => Self::LastChild(packed >> 2),
+            2 => Self::LastRevision(packed >> 2),
             3 => Self::Empty,
             _ => Self::None,
         }
@@ -74,79 +74,79 @@ impl Step {
 
 /// What of a page comes later, because the page goes over many.
 #[derive(Clone, Copy, Debug)]
-enum Wanted {
+enum PendingRead {
     /// The head of the last element of a branch or a leaf.
-    Head { page: usize, branch: bool },
+    ElementHeader { page: usize, branch: bool },
     /// The last key.
     Key { page: usize },
 }
 
 /// Feed it the chunks in order, then ask for the revision.
 #[derive(Clone, Default)]
-pub struct Streamed {
+pub struct StreamScanner {
     /// What came of the page that comes.
     buffer: Vec<u8>,
     /// Where that page begins.
-    begin: u64,
+    page_offset: u64,
     /// The end of the page before it: a key may lie on both.
     tail: Vec<u8>,
     meta: Option<Meta>,
     /// It is no database: nothing is looked at any more.
-    none: bool,
-    steps: Vec<u64>,
+    invalid: bool,
+    page_summaries: Vec<u64>,
     /// What the page says on which the tree begins.
-    root: Option<Roots>,
+    buckets: Option<RootBuckets>,
     /// What pages of notes say.
-    notes: BTreeMap<u64, Notes>,
+    metadata_pages: BTreeMap<u64, BucketMetadata>,
     /// By where it begins, and which page wants it: pieces that come later.
-    wanted: BTreeMap<(u64, usize), Wanted>,
+    pending_reads: BTreeMap<(u64, usize), PendingRead>,
 }
 
 /// Where the buckets are.
 #[derive(Clone, Copy, Default)]
-struct Roots {
+struct RootBuckets {
     /// Of which the newest revision is wanted.
-    keys: Option<Where<Option<u64>>>,
-    notes: Option<Where<Notes>>,
-    cluster: Option<Where<Notes>>,
+    keys: Option<BucketLocation<Option<u64>>>,
+    meta: Option<BucketLocation<BucketMetadata>>,
+    cluster: Option<BucketLocation<BucketMetadata>>,
     alarms: Option<Alarms>,
 }
 
 #[derive(Clone, Copy)]
-enum Where<T> {
+enum BucketLocation<T> {
     Page(u64),
     /// What was looked for, from within the page.
-    Here(T),
+    Inline(T),
 }
 
 /// What is wanted of notes.
 #[derive(Clone, Copy, Default)]
-struct Notes {
+struct BucketMetadata {
     /// How far it was compacted.
-    compacted: Option<u64>,
-    line: Option<Line>,
+    compact_revision: Option<u64>,
+    etcd_version: Option<MajorMinor>,
 }
 
-impl Notes {
-    fn of(page: Page<'_>) -> Self {
-        Self { compacted: page.compacted(), line: page.line() }
+impl BucketMetadata {
+    fn from_page(page: Page<'_>) -> Self {
+        Self { compact_revision: page.compact_revision(), etcd_version: page.etcd_version() }
     }
 }
 
-impl Streamed {
+impl StreamScanner {
     /// The next chunk, of any length.
     pub fn update(&mut self, mut chunk: &[u8]) {
-        while !self.none && !chunk.is_empty() {
-            let page = match self.page_size() {
+        while !self.invalid && !chunk.is_empty() {
+            let page_size = match self.page_size() {
                 Some(size) => size,
-                None => HEAD,
+                None => HEAD_BYTES,
             };
-            let missing = page.saturating_sub(self.buffer.len());
-            let (now, later) = chunk.split_at(missing.min(chunk.len()));
-            self.buffer.extend_from_slice(now);
-            chunk = later;
-            if self.buffer.len() == page {
-                self.turn();
+            let missing = page_size.saturating_sub(self.buffer.len());
+            let (taken, rest) = chunk.split_at(missing.min(chunk.len()));
+            self.buffer.extend_from_slice(taken);
+            chunk = rest;
+            if self.buffer.len() == page_size {
+                self.process_buffer();
             }
         }
     }
@@ -156,176 +156,189 @@ impl Streamed {
     }
 
     /// A page is there, or the head.
-    fn turn(&mut self) {
+    fn process_buffer(&mut self) {
         let buffer = std::mem::take(&mut self.buffer);
         match self.page_size() {
             Some(_) => {
-                self.look(&buffer);
-                self.begin += buffer.len() as u64;
-                self.tail = buffer[buffer.len() - ELEMENT..].to_vec();
+                self.scan_page(&buffer);
+                self.page_offset += buffer.len() as u64;
+                self.tail = buffer[buffer.len() - ELEMENT_BYTES..].to_vec();
                 // The next page takes the place of this one.
                 self.buffer = buffer;
                 self.buffer.clear();
             }
-            None => self.begin(&buffer),
+            None => self.read_head(&buffer),
         }
     }
 
     /// The head is there: what kind of pages come. They are gone through from the first one on.
-    fn begin(&mut self, head: &[u8]) {
-        match newest(head).filter(|meta| (512..=65_536).contains(&meta.page_size)) {
-            Some(found) => {
-                self.meta = Some(found);
+    fn read_head(&mut self, head: &[u8]) {
+        match newest_meta(head).filter(|meta| (512..=65_536).contains(&meta.page_size)) {
+            Some(valid_meta) => {
+                self.meta = Some(valid_meta);
                 self.update(head);
             }
-            None => self.none = true,
+            None => self.invalid = true,
         }
     }
 
     /// Notes what is wanted of the page that is there.
-    fn look(&mut self, bytes: &[u8]) {
-        self.give(bytes);
-        let (page, number) = (Page(bytes), self.steps.len());
-        self.steps.push(Step::None.packed());
-        let branch = page.flags() == BRANCH;
-        if page.id() != Some(number as u64) || !(branch || page.flags() == LEAF) || page.more() > PAGES_OF_ONE {
+    fn scan_page(&mut self, bytes: &[u8]) {
+        self.complete_pending_reads(bytes);
+        let (page, page_id) = (Page(bytes), self.page_summaries.len());
+        self.page_summaries.push(PageSummary::None.pack());
+        let is_branch = page.flags() == BRANCH;
+        if page.id() != Some(page_id as u64)
+            || !(is_branch || page.flags() == LEAF)
+            || page.overflow() > MAX_OVERFLOW_PAGES
+        {
             return;
         }
         if page.count() == 0 {
-            self.steps[number] = if branch { Step::None } else { Step::Empty }.packed();
+            self.page_summaries[page_id] = if is_branch { PageSummary::None } else { PageSummary::Empty }.pack();
             return;
         }
-        if self.meta.is_some_and(|meta| meta.root == number as u64) && !branch {
-            self.root = Some(roots(page));
+        if self.meta.is_some_and(|meta| meta.root == page_id as u64) && !is_branch {
+            self.buckets = Some(root_buckets(page));
         }
-        if !branch && page.leaf(0).is_some_and(|(first, ..)| FIRST_NOTES.contains(&first)) {
-            self.notes.insert(number as u64, Notes::of(page));
+        if !is_branch && page.leaf(0).is_some_and(|(first, ..)| METADATA_FIRST_KEYS.contains(&first)) {
+            self.metadata_pages.insert(page_id as u64, BucketMetadata::from_page(page));
         }
-        let last = HEADER + (page.count() - 1) * ELEMENT;
-        self.want(last, ELEMENT, bytes, Wanted::Head { page: number, branch });
+        let last = HEADER_BYTES + (page.count() - 1) * ELEMENT_BYTES;
+        self.read_or_defer(last, ELEMENT_BYTES, bytes, PendingRead::ElementHeader { page: page_id, branch: is_branch });
     }
 
     /// Takes a piece of the page that is there, or notes that it comes later. `at` counts from the page's first byte.
-    fn want(&mut self, at: usize, bytes: usize, page: &[u8], wanted: Wanted) {
-        match page.get(at..at.saturating_add(bytes)) {
-            Some(piece) => self.take(self.begin + at as u64, piece, page, wanted),
+    fn read_or_defer(&mut self, at: usize, len: usize, page: &[u8], read: PendingRead) {
+        match page.get(at..at.saturating_add(len)) {
+            Some(piece) => self.complete_read(self.page_offset + at as u64, piece, page, read),
             None => {
-                let number = match wanted {
-                    Wanted::Head { page, .. } | Wanted::Key { page } => page,
+                let page_id = match read {
+                    PendingRead::ElementHeader { page, .. } | PendingRead::Key { page } => page,
                 };
-                self.wanted.insert((self.begin + at as u64, number), wanted);
+                self.pending_reads.insert((self.page_offset + at as u64, page_id), read);
             }
         }
     }
 
     /// What of the page that is there belongs to one before it.
-    fn give(&mut self, bytes: &[u8]) {
-        let (before, end) = (self.begin - self.tail.len() as u64, self.begin + bytes.len() as u64);
-        while let Some((&(at, number), &wanted)) = self.wanted.iter().next() {
-            let length = match wanted {
-                Wanted::Head { .. } => ELEMENT,
-                Wanted::Key { .. } => KEY,
+    fn complete_pending_reads(&mut self, bytes: &[u8]) {
+        let (tail_offset, end) = (self.page_offset - self.tail.len() as u64, self.page_offset + bytes.len() as u64);
+        while let Some((&(at, page_id), &read)) = self.pending_reads.iter().next() {
+            let length = match read {
+                PendingRead::ElementHeader { .. } => ELEMENT_BYTES,
+                PendingRead::Key { .. } => KEY_PREFIX_BYTES,
             };
             if at + length as u64 > end {
                 return;
             }
-            self.wanted.remove(&(at, number));
-            let Some(from) = at.checked_sub(before).and_then(|from| usize::try_from(from).ok()) else { continue };
-            let near = self.tail.iter().chain(bytes).skip(from).take(length);
-            let piece: Vec<u8> = near.copied().collect();
-            self.take(at, &piece, bytes, wanted);
+            self.pending_reads.remove(&(at, page_id));
+            let Some(from) = at.checked_sub(tail_offset).and_then(|from| usize::try_from(from).ok()) else { continue };
+            let window = self.tail.iter().chain(bytes).skip(from).take(length);
+            let piece: Vec<u8> = window.copied().collect();
+            self.complete_read(at, &piece, bytes, read);
         }
     }
 
     /// A piece that was wanted is there; it begins at the file's byte `at`.
-    fn take(&mut self, at: u64, piece: &[u8], bytes: &[u8], wanted: Wanted) {
-        match wanted {
-            Wanted::Head { page, branch: true } => {
-                if let (Some(below), Some(step)) = (u64_at(piece, 8), self.steps.get_mut(page)) {
-                    *step = Step::Below(below).packed();
+    fn complete_read(&mut self, at: u64, piece: &[u8], bytes: &[u8], read: PendingRead) {
+        match read {
+            PendingRead::ElementHeader { page, branch: true } => {
+                if let (Some(child), Some(summary)) = (u64_at(piece, 8), self.page_summaries.get_mut(page)) {
+                    *summary = PageSummary::LastChild(child).pack();
                 }
             }
-            Wanted::Head { page, branch: false } => {
-                let (Some(to), Some(length)) = (u32_at(piece, 4), u32_at(piece, 8)) else { return };
-                if size(length) < KEY || u64::from(to) > FAR {
+            PendingRead::ElementHeader { page, branch: false } => {
+                let (Some(key_offset), Some(length)) = (u32_at(piece, 4), u32_at(piece, 8)) else { return };
+                if to_usize(length) < KEY_PREFIX_BYTES || u64::from(key_offset) > MAX_KEY_OFFSET {
                     return;
                 }
-                let key = at + u64::from(to);
-                if let Some(here) = key.checked_sub(self.begin).and_then(|here| usize::try_from(here).ok()) {
-                    self.want(here, KEY, bytes, Wanted::Key { page });
+                let key_position = at + u64::from(key_offset);
+                if let Some(offset_in_page) = key_position
+                    .checked_sub(self.page_offset)
+                    .and_then(|offset_in_page| usize::try_from(offset_in_page).ok())
+                {
+                    self.read_or_defer(offset_in_page, KEY_PREFIX_BYTES, bytes, PendingRead::Key { page });
                 }
             }
-            Wanted::Key { page } => {
-                if let (Some(revision), Some(step)) = (revision_of(piece), self.steps.get_mut(page)) {
-                    *step = Step::Newest(revision).packed();
+            PendingRead::Key { page } => {
+                if let (Some(revision), Some(summary)) = (parse_revision(piece), self.page_summaries.get_mut(page)) {
+                    *summary = PageSummary::LastRevision(revision).pack();
                 }
             }
         }
     }
 
     /// What the database shows, once all of it came.
-    pub fn shown(mut self) -> Shown {
+    pub fn finish(mut self) -> StreamMetadata {
         if self.meta.is_none() {
             let head = std::mem::take(&mut self.buffer);
-            self.begin(&head);
+            self.read_head(&head);
         }
-        let Some(Roots { keys, notes, cluster, alarms }) = self.root else { return Shown::default() };
-        let line = [notes, cluster].into_iter().filter_map(|bucket| self.noted(bucket?)?.line).max();
-        Shown { revision: self.revision(keys, notes), line, alarms }
+        let Some(RootBuckets { keys, meta: meta_bucket, cluster, alarms }) = self.buckets else {
+            return StreamMetadata::default();
+        };
+        let version =
+            [meta_bucket, cluster].into_iter().filter_map(|bucket| self.bucket_metadata(bucket?)?.etcd_version).max();
+        StreamMetadata { revision: self.revision(keys, meta_bucket), etcd_version: version, alarms }
     }
 
-    fn revision(&self, keys: Option<Where<Option<u64>>>, notes: Option<Where<Notes>>) -> Option<u64> {
+    fn revision(
+        &self,
+        keys: Option<BucketLocation<Option<u64>>>,
+        meta_bucket: Option<BucketLocation<BucketMetadata>>,
+    ) -> Option<u64> {
         let newest = match keys? {
-            Where::Here(newest) => newest,
-            Where::Page(root) => Some(self.walk(root)?),
+            BucketLocation::Inline(newest) => newest,
+            BucketLocation::Page(root) => Some(self.last_revision(root)?),
         };
-        let compacted = match notes {
-            Some(notes) => self.noted(notes)?.compacted,
+        let compacted = match meta_bucket {
+            Some(meta_bucket) => self.bucket_metadata(meta_bucket)?.compact_revision,
             None => None,
         };
         newest.max(compacted).filter(|revision| *revision > 0)
     }
 
     /// What a bucket of notes says; none where its page did not come.
-    fn noted(&self, bucket: Where<Notes>) -> Option<Notes> {
+    fn bucket_metadata(&self, bucket: BucketLocation<BucketMetadata>) -> Option<BucketMetadata> {
         match bucket {
-            Where::Page(page) => self.notes.get(&page).copied(),
-            Where::Here(notes) => Some(notes),
+            BucketLocation::Page(page) => self.metadata_pages.get(&page).copied(),
+            BucketLocation::Inline(metadata) => Some(metadata),
         }
     }
 
-    fn walk(&self, root: u64) -> Option<u64> {
+    fn last_revision(&self, root: u64) -> Option<u64> {
         let mut page = root;
-        for _ in 0..DEEPEST {
-            match Step::unpacked(*self.steps.get(usize::try_from(page).ok()?)?) {
-                Step::Below(below) => page = below,
-                Step::Newest(revision) => return Some(revision),
-                Step::Empty => return Some(0),
-                Step::None => return None,
+        for _ in 0..MAX_DEPTH {
+            match PageSummary::unpack(*self.page_summaries.get(usize::try_from(page).ok()?)?) {
+                PageSummary::LastChild(child) => page = child,
+                PageSummary::LastRevision(revision) => return Some(revision),
+                PageSummary::Empty => return Some(0),
+                PageSummary::None => return None,
             }
         }
         None
     }
 }
 
-fn roots(page: Page<'_>) -> Roots {
-    let bucket = |name: &[u8]| page.found(name).and_then(|value| Bucket::of(&value));
-    let notes = |name: &[u8]| {
+fn root_buckets(page: Page<'_>) -> RootBuckets {
+    let bucket = |name: &[u8]| page.get(name).and_then(|value| Bucket::from_value(&value));
+    let metadata = |name: &[u8]| {
         bucket(name).map(|bucket| match bucket {
-            Bucket::Root(root) => Where::Page(root),
-            Bucket::Inline(bytes) => Where::Here(Notes::of(Page(bytes))),
+            Bucket::Root(root) => BucketLocation::Page(root),
+            Bucket::Inline(bytes) => BucketLocation::Inline(BucketMetadata::from_page(Page(bytes))),
         })
     };
-    let keys = bucket(KEYS).map(|bucket| match bucket {
-        Bucket::Root(root) => Where::Page(root),
-        Bucket::Inline(bytes) => Where::Here(Page(bytes).last_key().and_then(revision_of)),
+    let keys = bucket(KEY_BUCKET).map(|bucket| match bucket {
+        Bucket::Root(root) => BucketLocation::Page(root),
+        Bucket::Inline(bytes) => BucketLocation::Inline(Page(bytes).last_key().and_then(parse_revision)),
     });
     // The bucket stays inline up to about 35 alarms.
-    let alarms = bucket(ALARMS).and_then(|bucket| match bucket {
+    let alarms = bucket(ALARM_BUCKET).and_then(|bucket| match bucket {
         Bucket::Root(_) => None,
         Bucket::Inline(bytes) => Some(Alarms::read(Page(bytes))),
     });
-    Roots { keys, notes: notes(NOTES), cluster: notes(CLUSTER), alarms }
+    RootBuckets { keys, meta: metadata(META_BUCKET), cluster: metadata(CLUSTER_BUCKET), alarms }
 }
 
 #[cfg(test)]
@@ -333,43 +346,45 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn told(bytes: &[u8], chunk: usize) -> Shown {
-        let mut streamed = Streamed::default();
-        bytes.chunks(chunk).for_each(|chunk| streamed.update(chunk));
-        streamed.shown()
+    fn scan(bytes: &[u8], chunk_size: usize) -> StreamMetadata {
+        let mut scanner = StreamScanner::default();
+        bytes.chunks(chunk_size).for_each(|chunk_size| scanner.update(chunk_size));
+        scanner.finish()
     }
 
     #[test]
-    fn a_step_is_the_same_in_eight_bytes_and_one_that_does_not_fit_is_none() {
-        for step in [Step::None, Step::Empty, Step::Below(7), Step::Newest(u64::MAX >> 2)] {
-            assert_eq!(Step::unpacked(step.packed()), step);
+    fn page_summary_round_trips_unless_it_overflows() {
+        for summary in
+            [PageSummary::None, PageSummary::Empty, PageSummary::LastChild(7), PageSummary::LastRevision(u64::MAX >> 2)]
+        {
+            assert_eq!(PageSummary::unpack(summary.pack()), summary);
         }
-        assert_eq!(Step::unpacked(Step::Newest(u64::MAX >> 1).packed()), Step::None);
+        assert_eq!(PageSummary::unpack(PageSummary::LastRevision(u64::MAX >> 1).pack()), PageSummary::None);
     }
 
     proptest! {
         #[test]
-        fn any_pages_are_survived_and_how_they_are_cut_changes_nothing(
+        fn arbitrary_pages_give_the_same_result_for_any_chunk_size(
             bytes in proptest::collection::vec(any::<u8>(), 0..20_000),
-            heads in proptest::collection::vec((any::<u8>(), 0_u16..400, 0_u32..5), 20),
-            chunk in 1_usize..9000,
+            headers in proptest::collection::vec((any::<u8>(), 0_u16..400, 0_u32..5), 20),
+            chunk_size in 1_usize..9000,
         ) {
             // Pages that say of themselves what pages may say, over anything.
-            let mut file = crate::database(22);
+            let mut file = crate::sample_database(22);
             let head = 2 * 4096;
             let end = (head + bytes.len()).min(file.len());
             file[head..end].copy_from_slice(&bytes[..end - head]);
-            for (page, (kind, count, more)) in file[head..].chunks_exact_mut(4096).zip(heads) {
+            for (page, (kind, count, overflow)) in file[head..].chunks_exact_mut(4096).zip(headers) {
                 page[8..10].copy_from_slice(&u16::from(kind % 3).to_le_bytes());
                 page[10..12].copy_from_slice(&count.to_le_bytes());
-                page[12..16].copy_from_slice(&more.to_le_bytes());
+                page[12..16].copy_from_slice(&overflow.to_le_bytes());
             }
             for (number, page) in file.chunks_exact_mut(4096).enumerate().skip(2) {
                 page[..8].copy_from_slice(&(number as u64).to_le_bytes());
             }
             let length = file.len();
-            prop_assert_eq!(told(&file, chunk), told(&file, length));
-            prop_assert_eq!(told(&bytes, chunk), Shown::default());
+            prop_assert_eq!(scan(&file, chunk_size), scan(&file, length));
+            prop_assert_eq!(scan(&bytes, chunk_size), StreamMetadata::default());
         }
     }
 }

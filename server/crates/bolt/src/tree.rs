@@ -2,25 +2,28 @@
 //! size.
 
 use crate::{
-    Parts,
-    alarms::{ALARMS, Alarms},
-    page::{BRANCH, Bucket, HEADER, IS_BUCKET, KEYS, LEAF, META, Meta, NOTES, Page, meta, revision_of},
+    ReadAt,
+    alarms::{ALARM_BUCKET, Alarms},
+    page::{
+        BRANCH, Bucket, HEADER_BYTES, IS_BUCKET, KEY_BUCKET, LEAF, META_BUCKET, META_BYTES, Meta, Page, parse_meta,
+        parse_revision,
+    },
 };
 
 /// Pages that a file can have at least and at most; Linux has 4096.
 const PAGE_SIZES: [u64; 7] = [4096, 1024, 2048, 8192, 16384, 32768, 65536];
 /// A page with a large value goes over many; more than this is read for nobody.
-const PAGE_MOST: usize = 32 << 20;
+const MAX_PAGE_BYTES: usize = 32 << 20;
 /// A tree of etcd's is four pages deep.
-pub(crate) const DEEPEST: usize = 24;
+pub(crate) const MAX_DEPTH: usize = 24;
 
-const MEMBERS: &[u8] = b"members";
+const MEMBERS_BUCKET: &[u8] = b"members";
 /// Bounds the walk of a damaged `members` bucket.
-const MEMBER_PAGES: usize = 32;
+const MAX_MEMBER_PAGES: usize = 32;
 
 /// What a database says of itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Said {
+pub struct DatabaseMetadata {
     /// The index up to which it has the log.
     pub consistent_index: Option<u64>,
     /// Its newest revision.
@@ -33,40 +36,40 @@ pub struct Said {
 ///
 /// # Errors
 /// In words: it is no database, or it is damaged.
-pub async fn said(file: &impl Parts) -> Result<Said, String> {
+pub async fn read_metadata(file: &impl ReadAt) -> Result<DatabaseMetadata, String> {
     let tree = Tree::open(file).await?;
-    let mut said = Said::default();
-    if let Some(notes) = tree.bucket(NOTES, Some(b"consistent_index")).await? {
-        let number = Page(&notes).found(b"consistent_index").and_then(|value| value.data.try_into().ok());
-        said.consistent_index = number.map(u64::from_be_bytes);
-        said.revision = Page(&notes).compacted();
+    let mut metadata = DatabaseMetadata::default();
+    if let Some(meta_page) = tree.bucket(META_BUCKET, Some(b"consistent_index")).await? {
+        let number = Page(&meta_page).get(b"consistent_index").and_then(|value| value.data.try_into().ok());
+        metadata.consistent_index = number.map(u64::from_be_bytes);
+        metadata.revision = Page(&meta_page).compact_revision();
     }
-    if let Some(keys) = tree.bucket(KEYS, None).await? {
-        said.revision = Page(&keys).last_key().and_then(revision_of).max(said.revision);
+    if let Some(keys) = tree.bucket(KEY_BUCKET, None).await? {
+        metadata.revision = Page(&keys).last_key().and_then(parse_revision).max(metadata.revision);
     }
-    if let Some(alarms) = tree.bucket(ALARMS, None).await? {
-        said.alarms = Alarms::read(Page(&alarms));
+    if let Some(alarms) = tree.bucket(ALARM_BUCKET, None).await? {
+        metadata.alarms = Alarms::read(Page(&alarms));
     }
-    Ok(said)
+    Ok(metadata)
 }
 
 /// The members that the database records, each as etcd's JSON document.
 ///
 /// # Errors
 /// The file is not a database, or it is damaged.
-pub async fn members(file: &impl Parts) -> Result<Vec<Vec<u8>>, String> {
+pub async fn members(file: &impl ReadAt) -> Result<Vec<Vec<u8>>, String> {
     let tree = Tree::open(file).await?;
-    let root = tree.leaf(tree.root, Some(MEMBERS)).await?;
-    let mut pages = match Page(&root).found(MEMBERS).as_ref().and_then(Bucket::of) {
+    let root = tree.leaf(tree.root, Some(MEMBERS_BUCKET)).await?;
+    let mut pages = match Page(&root).get(MEMBERS_BUCKET).as_ref().and_then(Bucket::from_value) {
         None => Vec::new(),
         Some(Bucket::Inline(bytes)) => vec![bytes.to_vec()],
         Some(Bucket::Root(id)) => vec![tree.page(id).await?],
     };
     let mut values = Vec::new();
-    for _ in 0..MEMBER_PAGES {
+    for _ in 0..MAX_MEMBER_PAGES {
         let Some(bytes) = pages.pop() else { return Ok(values) };
         let page = Page(&bytes);
-        for i in 0..page.count().min(MEMBER_PAGES) {
+        for i in 0..page.count().min(MAX_MEMBER_PAGES) {
             match page.flags() {
                 BRANCH => pages.push(tree.page(page.branch(i).ok_or(DAMAGED)?.1).await?),
                 _ => values.push(page.leaf(i).ok_or(DAMAGED)?.2.to_vec()),
@@ -80,65 +83,65 @@ struct Tree<'a, P> {
     file: &'a P,
     page_size: u64,
     root: u64,
-    pages: u64,
+    page_count: u64,
 }
 
 const DAMAGED: &str = "the database is corrupt";
 
-impl<'a, P: Parts> Tree<'a, P> {
+impl<'a, P: ReadAt> Tree<'a, P> {
     async fn open(file: &'a P) -> Result<Self, String> {
-        let most = usize::try_from(PAGE_SIZES[0]).unwrap_or_default();
-        let first = meta(&file.part(0, most).await?);
-        let mut found: Option<Meta> = first;
+        let default_page_size = usize::try_from(PAGE_SIZES[0]).unwrap_or_default();
+        let first = parse_meta(&file.read_at(0, default_page_size).await?);
+        let mut newest: Option<Meta> = first;
         // The other meta page is the newer one after every second change, or the only whole one.
-        for size in found.as_ref().map_or(PAGE_SIZES.to_vec(), |meta| vec![meta.page_size]) {
-            let second = meta(&file.part(size, HEADER + META).await?);
+        for size in newest.as_ref().map_or(PAGE_SIZES.to_vec(), |meta| vec![meta.page_size]) {
+            let second = parse_meta(&file.read_at(size, HEADER_BYTES + META_BYTES).await?);
             let second = second.filter(|second| second.page_size == size);
             if let Some(second) = second
-                && found.as_ref().is_none_or(|first| second.transaction > first.transaction)
+                && newest.as_ref().is_none_or(|first| second.transaction > first.transaction)
             {
-                found = Some(second);
+                newest = Some(second);
                 break;
             }
         }
-        let Meta { page_size, root, pages, .. } = found.ok_or("the database has no valid meta page")?;
+        let Meta { page_size, root, page_count: pages, .. } = newest.ok_or("the database has no valid meta page")?;
         if !PAGE_SIZES.contains(&page_size) {
             return Err(DAMAGED.into());
         }
-        Ok(Self { file, page_size, root, pages })
+        Ok(Self { file, page_size, root, page_count: pages })
     }
 
     async fn page(&self, id: u64) -> Result<Vec<u8>, String> {
-        if id < 2 || id >= self.pages {
+        if id < 2 || id >= self.page_count {
             return Err(DAMAGED.into());
         }
-        let one = usize::try_from(self.page_size).unwrap_or_default();
-        let bytes = self.file.part(id * self.page_size, one).await?;
-        if bytes.len() < one || Page(&bytes).id() != Some(id) {
+        let page_size = usize::try_from(self.page_size).unwrap_or_default();
+        let bytes = self.file.read_at(id * self.page_size, page_size).await?;
+        if bytes.len() < page_size || Page(&bytes).id() != Some(id) {
             return Err(DAMAGED.into());
         }
-        let whole = Page(&bytes).more().saturating_add(1).saturating_mul(one);
-        if whole > PAGE_MOST {
+        let total_bytes = Page(&bytes).overflow().saturating_add(1).saturating_mul(page_size);
+        if total_bytes > MAX_PAGE_BYTES {
             return Err("the database has a page larger than the 32 MiB read limit".into());
         }
-        if whole > one { self.file.part(id * self.page_size, whole).await } else { Ok(bytes) }
+        if total_bytes > page_size { self.file.read_at(id * self.page_size, total_bytes).await } else { Ok(bytes) }
     }
 
     /// The page below `root` that would hold `key`, or the last one.
     async fn leaf(&self, root: u64, key: Option<&[u8]>) -> Result<Vec<u8>, String> {
         let mut id = root;
-        for _ in 0..DEEPEST {
+        for _ in 0..MAX_DEPTH {
             let bytes = self.page(id).await?;
             let page = Page(&bytes);
             match page.flags() {
                 LEAF => return Ok(bytes),
                 BRANCH => {
                     let branches: Vec<(&[u8], u64)> = (0..page.count()).filter_map(|i| page.branch(i)).collect();
-                    let at = match key {
+                    let index = match key {
                         Some(key) => branches.partition_point(|(first, _)| *first <= key).saturating_sub(1),
                         None => branches.len().saturating_sub(1),
                     };
-                    id = branches.get(at).ok_or(DAMAGED)?.1;
+                    id = branches.get(index).ok_or(DAMAGED)?.1;
                 }
                 _ => return Err(DAMAGED.into()),
             }
@@ -149,11 +152,11 @@ impl<'a, P: Parts> Tree<'a, P> {
     /// The page of a bucket that would hold `key`, or its last one; none where there is no such bucket.
     async fn bucket(&self, name: &[u8], key: Option<&[u8]>) -> Result<Option<Vec<u8>>, String> {
         let leaf = self.leaf(self.root, Some(name)).await?;
-        let Some(value) = Page(&leaf).found(name) else { return Ok(None) };
+        let Some(value) = Page(&leaf).get(name) else { return Ok(None) };
         if value.flags & IS_BUCKET == 0 {
             return Err(DAMAGED.into());
         }
-        match Bucket::of(&value).ok_or(DAMAGED)? {
+        match Bucket::from_value(&value).ok_or(DAMAGED)? {
             Bucket::Root(root) => Ok(Some(self.leaf(root, key).await?)),
             Bucket::Inline(bytes) => Ok(Some(bytes.to_vec())),
         }

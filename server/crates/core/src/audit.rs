@@ -1,14 +1,14 @@
 //! The audit log. A record commits with the change that it describes, and contains no secret, key value or line break.
 
-mod files;
-mod objects;
+mod export;
+mod object_names;
 mod ship;
 mod syslog;
 mod unauthenticated;
 pub(crate) mod webhook;
 
-pub use crate::config::audit_sinks::{AuditSink, SyslogBy, SyslogServer, WebhookUrl};
-pub use files::{AuditFormat, AuditParts};
+pub use crate::config::audit_sinks::{AuditSink, SyslogServer, SyslogTransport, WebhookUrl};
+pub use export::{AuditExportStream, AuditFormat};
 
 use crate::{
     actor::Actor,
@@ -19,18 +19,18 @@ use crate::{
 use quorate_domain::{
     Action, Problem, Timestamp,
     audit::{AuditFilter, AuditOutcome, AuditPage, AuditVerdict},
-    keys::about_keys,
+    keys::is_key_action,
 };
-use quorate_store::{AuditAnchor, AuditVeil, NewAudit, Tx};
+use quorate_store::{AuditAnchor, AuditRedaction, NewAudit, Tx};
 use std::sync::Arc;
 
 /// The most rows one page carries: some megabytes as JSON.
-pub const PAGE_MAX: u32 = 10_000;
+pub const MAX_PAGE_SIZE: u32 = 10_000;
 /// Text a client chose is cut to this many characters, so that a row stays a row.
-const TEXT_MAX: usize = 400;
+const MAX_TEXT_CHARS: usize = 400;
 
 /// Who did what the console does by itself.
-pub(crate) const CONSOLE: &str = "console";
+pub(crate) const CONSOLE_ACTOR: &str = "console";
 
 /// One row before it is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,21 +46,21 @@ pub struct AuditDraft {
 impl AuditDraft {
     /// `actor` did `action` (as `noun.verb`) to `object`; the outcome is `Ok` unless said otherwise.
     pub fn by(actor: &Actor, action: &str, object: &str) -> Self {
-        Self::of(&actor.label(), &actor.source, action, object)
+        Self::by_name(&actor.label(), &actor.source, action, object)
     }
 
     /// The console did it by itself.
     pub fn by_console(action: &str, object: &str) -> Self {
-        Self::of(CONSOLE, "", action, object)
+        Self::by_name(CONSOLE_ACTOR, "", action, object)
     }
 
     /// Somebody who is not an actor (yet): a login that is being tried, a code that is being redeemed.
-    pub fn of(actor: &str, source: &str, action: &str, object: &str) -> Self {
+    pub fn by_name(actor: &str, source: &str, action: &str, object: &str) -> Self {
         Self {
-            actor: tidy(actor),
-            source: tidy(source),
+            actor: sanitize(actor),
+            source: sanitize(source),
             action: action.to_owned(),
-            object: tidy(object),
+            object: sanitize(object),
             outcome: AuditOutcome::Ok,
             detail: String::new(),
         }
@@ -68,7 +68,7 @@ impl AuditDraft {
 
     /// Another row of the same actor.
     pub(crate) fn same_actor(&self, action: &str, object: &str) -> Self {
-        Self::of(&self.actor, &self.source, action, object)
+        Self::by_name(&self.actor, &self.source, action, object)
     }
 
     /// How it ended.
@@ -81,7 +81,7 @@ impl AuditDraft {
     /// More for a reader. Never a secret.
     #[must_use]
     pub fn detail(mut self, detail: &str) -> Self {
-        self.detail = tidy(detail);
+        self.detail = sanitize(detail);
         self
     }
 
@@ -96,8 +96,8 @@ impl AuditDraft {
     }
 }
 
-fn tidy(text: &str) -> String {
-    text.chars().take(TEXT_MAX).map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
+fn sanitize(text: &str) -> String {
+    text.chars().take(MAX_TEXT_CHARS).map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
 }
 
 area! {
@@ -107,8 +107,8 @@ area! {
 }
 
 impl Audit {
-    pub(crate) async fn record_denial(&self, actor: &Actor, action: &str, object: &str, why: &str) {
-        let draft = AuditDraft::by(actor, action, object).outcome(AuditOutcome::Denied).detail(why);
+    pub(crate) async fn record_denial(&self, actor: &Actor, action: &str, object: &str, reason: &str) {
+        let draft = AuditDraft::by(actor, action, object).outcome(AuditOutcome::Denied).detail(reason);
         if let Err(error) = self.record(draft).await {
             tracing::error!(error = %error, "cannot write a denial to the audit log");
         }
@@ -137,30 +137,30 @@ impl Audit {
         before: Option<i64>,
         limit: u32,
     ) -> Result<AuditPage, CoreError> {
-        self.audit_found(permit, &AuditFilter::default(), before, limit).await
+        self.search_audit(permit, &AuditFilter::default(), before, limit).await
     }
 
     /// The same for the rows that `filter` finds; it finds nothing in what its reader does not see.
     ///
     /// # Errors
     /// The storage failed.
-    pub async fn audit_found(
+    pub async fn search_audit(
         &self,
         permit: &Permit<act::ViewAudit>,
         filter: &AuditFilter,
         before: Option<i64>,
         limit: u32,
     ) -> Result<AuditPage, CoreError> {
-        let limit = limit.clamp(1, PAGE_MAX);
-        let redact = redact(permit.actor());
+        let limit = limit.clamp(1, MAX_PAGE_SIZE);
+        let redaction = redaction_for(permit.actor());
         // One more than is shown tells whether there are others.
-        let mut events = self.store.audit_found(filter, redact.as_ref(), before, limit + 1).await?;
-        let more = events.len() > limit as usize;
+        let mut events = self.store.search_audit(filter, redaction.as_ref(), before, limit + 1).await?;
+        let has_more = events.len() > limit as usize;
         events.truncate(limit as usize);
-        let next = events.last().map(|event| event.seq).filter(|_| more);
+        let next = events.last().map(|event| event.seq).filter(|_| has_more);
         let (newest, head) = self.store.audit_head().await?.unwrap_or_default();
-        let head = if redact.is_some() { String::new() } else { head };
-        Ok(AuditPage { events, next, head, shipping: self.audit_shipping(newest).await? })
+        let head = if redaction.is_some() { String::new() } else { head };
+        Ok(AuditPage { events, next, head, shipping: self.shipping_status(newest).await? })
     }
 
     /// Goes through the whole trail and says whether each row fits the one before it, and whether the row is still there that
@@ -170,12 +170,12 @@ impl Audit {
     /// `Invalid` at `anchor`; the storage failed.
     pub async fn verify_audit(&self, permit: &Permit<act::ViewAudit>, anchor: &str) -> Result<AuditVerdict, CoreError> {
         let anchor = Some(anchor.trim()).filter(|anchor| !anchor.is_empty()).map(str::parse::<AuditAnchor>).transpose();
-        let anchor = anchor.map_err(|why| Problem::field("anchor", why))?;
+        let anchor = anchor.map_err(|reason| Problem::field("anchor", reason))?;
         let mut verdict = self.store.verify_audit(anchor).await?;
-        if redact(permit.actor()).is_some() {
+        if redaction_for(permit.actor()).is_some() {
             verdict.head.clear();
         }
-        if !verdict.is_whole() {
+        if !verdict.is_intact() {
             tracing::error!(verdict = verdict.text, "audit log integrity check failed");
         }
         Ok(verdict)
@@ -184,18 +184,19 @@ impl Audit {
 
 /// What somebody does not see of the trail whose rules narrow which keys there are to see, or who does not see all clusters: rows of
 /// others may name any cluster. None for all others.
-fn redact(actor: &Actor) -> Option<AuditVeil> {
-    let (ruled, hidden) = (actor.rights.ruled(), !actor.rights.seen().is_all());
-    (ruled || hidden).then(|| AuditVeil {
-        own: hidden.then(|| actor.name.clone()),
-        actions: if ruled { actions_that_name_keys() } else { Vec::new() },
+fn redaction_for(actor: &Actor) -> Option<AuditRedaction> {
+    let (has_key_rules, has_hidden_clusters) =
+        (actor.rights.has_key_rules(), !actor.rights.visible_clusters().is_all());
+    (has_key_rules || has_hidden_clusters).then(|| AuditRedaction {
+        only_user: has_hidden_clusters.then(|| actor.name.clone()),
+        actions: if has_key_rules { actions_that_name_keys() } else { Vec::new() },
         detail: "Redacted: your key rules restrict which keys you can see".to_owned(),
     })
 }
 
 /// The actions whose rows say names or prefixes of keys, as patterns.
 fn actions_that_name_keys() -> Vec<String> {
-    let denials = Action::ALL.into_iter().filter(|action| about_keys(*action)).map(action_name);
+    let denials = Action::ALL.into_iter().filter(|action| is_key_action(*action)).map(action_name);
     ["key.*", "lease.*", "user.key_rules"].into_iter().map(str::to_owned).chain(denials).collect()
 }
 
@@ -204,17 +205,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn denials_about_keys_name_keys_and_others_do_not() {
-        let all = actions_that_name_keys();
-        assert!(all.contains(&"permit.read_values".to_owned()) && all.contains(&"user.key_rules".to_owned()));
-        assert!(!all.contains(&"permit.view_hosts".to_owned()));
-        assert!(all.iter().all(|action| !action.contains(['?', '['])), "{all:?}");
+    fn only_key_related_denials_are_redacted() {
+        let actions = actions_that_name_keys();
+        assert!(actions.contains(&"permit.read_values".to_owned()) && actions.contains(&"user.key_rules".to_owned()));
+        assert!(!actions.contains(&"permit.view_hosts".to_owned()));
+        assert!(actions.iter().all(|action| !action.contains(['?', '['])), "{actions:?}");
     }
 
     #[test]
-    fn a_row_stays_one_line_and_short() {
-        let draft = AuditDraft::of("anna\nadmin ok", "10.0.0.1", "login.failed", &"x".repeat(5000));
+    fn record_fields_are_single_line_and_truncated() {
+        let draft = AuditDraft::by_name("anna\nadmin ok", "10.0.0.1", "login.failed", &"x".repeat(5000));
         assert_eq!(draft.actor, "anna\u{fffd}admin ok");
-        assert_eq!(draft.object.len(), TEXT_MAX);
+        assert_eq!(draft.object.len(), MAX_TEXT_CHARS);
     }
 }

@@ -13,11 +13,11 @@ use crate::{
     audit::Audit,
     context::{OpenedSnapshots, area},
 };
-use quorate_domain::serving::Serving;
+use quorate_domain::serving::ServingInfo;
 use std::sync::{Arc, RwLock};
 
 area! {
     /// Users, logins and permits.
     Auth { audit: Audit, opened: Arc<dyn OpenedSnapshots> }
-    state { login: users::LoginState, serving: RwLock<Serving> }
+    state { login: users::LoginState, serving: RwLock<ServingInfo> }
 }

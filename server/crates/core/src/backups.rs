@@ -12,5 +12,5 @@ use crate::{audit::Audit, clusters::Clusters, context::area, hosts::Hosts};
 area! {
     /// Snapshots, backup storage, drills and console backups.
     Backups { audit: Audit, hosts: Hosts, clusters: Clusters }
-    state { snapshots: snapshots::SnapshotParts, throwaways: temporary_etcd::TemporaryEtcdState }
+    state { snapshots: snapshots::SnapshotTracker, temp_etcds: temporary_etcd::TemporaryEtcdState }
 }

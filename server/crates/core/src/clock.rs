@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clones_of_a_test_clock_share_one_hand() {
+    fn test_clock_clones_share_the_same_time() {
         let clock = TestClock::new(Timestamp(1000));
         let other = clock.clone();
         clock.advance(500);
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn the_system_clock_is_past_the_day_this_was_written() {
+    fn system_clock_returns_a_plausible_time() {
         assert!(SystemClock.now() > Timestamp(1_700_000_000_000));
     }
 }

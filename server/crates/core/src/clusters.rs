@@ -13,7 +13,7 @@ use crate::{
     context::area,
     error::{CoreError, chain},
     hosts::Hosts,
-    live::{Endpoints, EventSink, LiveSubscription, MemberAddress, NewEvent, OutputSource},
+    live::{EndpointResolver, EventSink, LiveSubscription, MemberAddress, NewEvent, OutputSource},
     permit::{Permit, act},
 };
 use quorate_domain::{
@@ -27,9 +27,9 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 /// The most events one request gets.
-const EVENTS_MAX: u32 = 200;
+const MAX_EVENTS: u32 = 200;
 /// How many lines of output one page of a replay has.
-const OUTPUT_PAGE: u32 = 1000;
+const OUTPUT_PAGE_SIZE: u32 = 1000;
 
 area! {
     /// Clusters and their status.
@@ -53,11 +53,11 @@ impl Clusters {
     /// The console is not running.
     pub async fn fleet(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<ClusterView>, CoreError> {
         let views = self.live()?.views();
-        let mut seen = Vec::new();
-        for view in views.iter().filter(|view| permit.actor().rights.sees(&view.id)) {
-            seen.push(self.without_ended_operation(view).await);
+        let mut visible = Vec::new();
+        for view in views.iter().filter(|view| permit.actor().rights.can_see(&view.id)) {
+            visible.push(self.without_ended_operation(view).await);
         }
-        Ok(seen)
+        Ok(visible)
     }
 
     /// The permit's cluster, as last seen.
@@ -75,7 +75,7 @@ impl Clusters {
         let mut view = view.clone();
         if let Some(id) = &view.operation
             && let Ok(Some(summary)) = self.store.operation_summary(id).await
-            && !summary.state.unfinished()
+            && !summary.state.is_unfinished()
         {
             view.operation = None;
         }
@@ -93,27 +93,27 @@ impl Clusters {
         limit: u32,
     ) -> Result<Vec<ClusterEvent>, CoreError> {
         let id = self.cluster(permit).await?.id;
-        Ok(self.store.cluster_events(&id, before, limit.clamp(1, EVENTS_MAX)).await?)
+        Ok(self.store.cluster_events(&id, before, limit.clamp(1, MAX_EVENTS)).await?)
     }
 
     pub(crate) fn watch_cluster(&self, record: ClusterRecord) -> Result<(), CoreError> {
         self.live()?.add(record.clone());
-        self.look_at_units_soon(&record);
-        self.show_notes_soon(&record.id);
+        self.poll_units_soon(&record);
+        self.publish_notes_soon(&record.id);
         Ok(())
     }
 
     /// The first look at the units does not wait for its turn: somebody is about to open the page.
-    pub(crate) fn look_at_units_soon(&self, record: &ClusterRecord) {
+    pub(crate) fn poll_units_soon(&self, record: &ClusterRecord) {
         let (service, id) = (self.clone(), record.id.clone());
         let units = units(record);
-        tokio::spawn(async move { service.look_at_units(&id, units).await });
+        tokio::spawn(async move { service.poll_units(&id, units).await });
     }
 }
 
 /// The poller's ways in and out of the console.
 #[async_trait::async_trait]
-impl Endpoints for Clusters {
+impl EndpointResolver for Clusters {
     async fn endpoint(&self, cluster: &ClusterRecord, member: &MemberAddress) -> Result<MemberEndpoint, String> {
         let recorded = cluster.members.iter().find(|recorded| recorded.name == member.name);
         let peer_urls = recorded.map(|recorded| std::slice::from_ref(&recorded.peer_url)).unwrap_or_default();
@@ -125,9 +125,9 @@ impl Endpoints for Clusters {
             url = secure;
         }
         let host = member.host.as_ref().map(|host| self.hosts.connected(host));
-        let via = quorate_operations::route::via(cluster.reach, &url, host).await?;
+        let via = quorate_operations::route::transport(cluster.reach, &url, host).await?;
         let access = match &cluster.access {
-            Some(id) => self.access(id).await?,
+            Some(id) => self.load_credentials(id).await?,
             None => Access::default(),
         };
         Ok(MemberEndpoint { url, via, access })
@@ -136,7 +136,12 @@ impl Endpoints for Clusters {
 
 #[async_trait::async_trait]
 impl EventSink for Clusters {
-    async fn keep(&self, cluster: &ClusterId, at: Timestamp, events: &[NewEvent]) -> Result<Vec<ClusterEvent>, String> {
+    async fn store_events(
+        &self,
+        cluster: &ClusterId,
+        at: Timestamp,
+        events: &[NewEvent],
+    ) -> Result<Vec<ClusterEvent>, String> {
         let rows: Vec<NewClusterEvent> = events
             .iter()
             .map(|e| NewClusterEvent { cluster: cluster.clone(), at, kind: e.kind, text: e.text.clone() })
@@ -148,7 +153,7 @@ impl EventSink for Clusters {
 #[async_trait::async_trait]
 impl OutputSource for Clusters {
     async fn output_after(&self, operation: &OperationId, after: i64) -> Result<Vec<OutputLine>, String> {
-        self.store.output(operation, after, OUTPUT_PAGE).await.map_err(|error| chain(&error))
+        self.store.output(operation, after, OUTPUT_PAGE_SIZE).await.map_err(|error| chain(&error))
     }
 }
 
@@ -177,8 +182,8 @@ impl Clusters {
         operation: OperationId,
         after: i64,
     ) -> Result<(), CoreError> {
-        let of = self.store.cluster_of_operation(&operation).await?;
-        if permit.actor().rights.sees_of(of.as_ref()) {
+        let cluster = self.store.cluster_of_operation(&operation).await?;
+        if permit.actor().rights.can_see_object_in(cluster.as_ref()) {
             stream.watch_output(operation, after, Arc::new(self.clone()));
         }
         Ok(())

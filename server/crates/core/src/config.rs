@@ -8,7 +8,7 @@ use std::{path::PathBuf, time::Duration};
 /// Where upstream keeps its releases, unless an install or the settings name another place.
 pub use quorate_remote::releases::OFFICIAL_BASE as UPSTREAM_RELEASES;
 
-pub use quorate_vault::AwsChain;
+pub use quorate_backup_storage::AwsChain;
 
 /// The default of the setting `reboot_wait_seconds`.
 pub const REBOOT_WAIT_SECONDS: u32 = 60;

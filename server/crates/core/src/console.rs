@@ -20,14 +20,14 @@ use crate::{
     history::History,
     hosts::Hosts,
     jobs::Jobs,
-    keys::{Keys, Opened},
+    keys::{Keys, OpenedSnapshotRegistry},
     live::Live,
     monitoring::Monitoring,
     notifications::Notifications,
     operations::Operations,
     pki::Pki,
 };
-use quorate_keys::Budget;
+use quorate_keys::IndexMemoryBudget;
 use quorate_remote::HostPool;
 use quorate_store::Store;
 use std::{ops::Deref, path::PathBuf, sync::Arc, time::Duration};
@@ -74,9 +74,9 @@ impl Deref for Console {
 impl Console {
     /// A console that only uses the database until [`Self::bring_up`], so that a command can run beside a server.
     pub fn new(store: Store, clock: Arc<dyn Clock>, config: Config) -> Self {
-        let budget = Arc::new(Budget::new(config.key_index_bytes, config.key_indexes_bytes));
+        let budget = Arc::new(IndexMemoryBudget::new(config.key_index_bytes, config.key_indexes_bytes));
         let context = Arc::new(Context::new(store, clock, config));
-        let opened = Arc::new(Opened::default());
+        let opened = Arc::new(OpenedSnapshotRegistry::default());
         let opened_ids: Arc<dyn OpenedSnapshots> = opened.clone();
         let audit = Audit::new(&context, (&opened_ids,));
         let auth = Auth::new(&context, (&audit, &opened_ids));
@@ -111,7 +111,7 @@ impl Console {
     ///
     /// # Errors
     /// The store cannot be read, the SSH agent cannot listen, or it was started before.
-    pub async fn bring_up(&self) -> Result<(), CoreError> {
+    pub async fn start(&self) -> Result<(), CoreError> {
         let key = self.hosts.own_ssh_key().await?;
         let pool = HostPool::new(&self.runtime_dir(), &key).await;
         self.hosts.set_pool(pool.map_err(|e| CoreError::caused("cannot start the SSH connection pool", e))?)?;
@@ -120,24 +120,24 @@ impl Console {
         self.operations.start_engine()?;
         self.hosts.offer_own_keys().await?;
         // Before anything acts on the rows of an outdated database.
-        let restored = self.settle_restored().await?;
+        let restored = self.prepare_restored_database().await?;
         if let Some(after) = &restored {
             tracing::warn!(
                 operations = after.operations.len(),
                 "the database was restored from a console backup; its unfinished operations are paused"
             );
         }
-        self.backups.sweep_throwaways().await;
+        self.backups.clean_up_temp_etcds().await;
         self.backups.relocate_vaults().await?;
-        self.backups.have_a_vault().await?;
-        self.backups.tidy_snapshots().await?;
-        self.backups.tidy_console_backups().await?;
-        self.backups.end_left_drills(restored.is_some()).await?;
-        self.backups.check_left_content().await?;
+        self.backups.ensure_default_vault().await?;
+        self.backups.clean_up_snapshots().await?;
+        self.backups.clean_up_console_backups().await?;
+        self.backups.recover_interrupted_drills(restored.is_some()).await?;
+        self.backups.check_unverified_snapshots().await?;
         self.clusters.watch_all_clusters().await?;
-        self.hosts.ask_new_hosts().await?;
+        self.hosts.scan_new_hosts().await?;
         self.start_jobs();
-        self.operations.show_unfinished().await?;
+        self.operations.publish_unfinished().await?;
         let resumed = self.operations.engine()?.recover().await?;
         if resumed > 0 {
             tracing::info!(resumed, "resumed unfinished operations");
@@ -177,8 +177,8 @@ impl Console {
         // First, because a step would fail if its connection closed under it.
         engine.stop().await;
         self.stop.cancel();
-        self.keys.close_keys().await;
-        self.backups.end_throwaways().await;
+        self.keys.shutdown().await;
+        self.backups.stop_temp_etcds().await;
         live.close().await;
         self.history.close().await;
         pool.close().await;
@@ -195,11 +195,11 @@ impl Console {
     /// Sockets have paths of at most 108 bytes, and ssh's configuration quotes nothing: a deep data directory, or one
     /// with blanks in its path, gets a short place of its own.
     fn runtime_dir(&self) -> PathBuf {
-        const LONGEST: usize = 48;
-        let inside = self.config.data_dir.join("run");
-        let plain = |b: &u8| b.is_ascii_alphanumeric() || b"/._-".contains(b);
-        if inside.as_os_str().len() <= LONGEST && inside.as_os_str().as_encoded_bytes().iter().all(plain) {
-            return inside;
+        const MAX_PATH_LEN: usize = 48;
+        let run_dir = self.config.data_dir.join("run");
+        let is_safe = |b: &u8| b.is_ascii_alphanumeric() || b"/._-".contains(b);
+        if run_dir.as_os_str().len() <= MAX_PATH_LEN && run_dir.as_os_str().as_encoded_bytes().iter().all(is_safe) {
+            return run_dir;
         }
         use sha2::{Digest, Sha256};
         let digest = Sha256::digest(self.config.data_dir.as_os_str().as_encoded_bytes());

@@ -47,7 +47,7 @@ impl Context {
     /// Sends a message to all open pages.
     pub(crate) fn publish(&self, message: LiveMessage) {
         if let Ok(live) = self.live() {
-            live.tell(message);
+            live.publish(message);
         }
     }
 }

@@ -37,8 +37,8 @@ impl CoreError {
     }
 
     /// A `NotFound` problem: "Host h-… not found".
-    pub fn not_found(what: &str, id: impl std::fmt::Display) -> Self {
-        Problem::new(ProblemKind::NotFound, format!("{} {id} not found", sentence(what))).into()
+    pub fn not_found(kind: &str, id: impl std::fmt::Display) -> Self {
+        Problem::new(ProblemKind::NotFound, format!("{} {id} not found", capitalize(kind))).into()
     }
 
     /// A `Conflict` problem.
@@ -78,21 +78,21 @@ fn internal() -> Problem {
 }
 
 fn store_problem(error: StoreError) -> Problem {
-    let said = error.to_string();
+    let message = error.to_string();
     match error {
         StoreError::Busy | StoreError::ReadOnly | StoreError::DiskFull => {
-            tracing::error!(error = said, "the database rejected a write");
-            Problem::new(ProblemKind::Unavailable, sentence(&said))
+            tracing::error!(error = message, "the database rejected a write");
+            Problem::new(ProblemKind::Unavailable, capitalize(&message))
         }
         StoreError::Conflict { field: "", .. } | StoreError::Claimed { .. } | StoreError::IllegalOrder { .. } => {
-            Problem::new(ProblemKind::Conflict, sentence(&said))
+            Problem::new(ProblemKind::Conflict, capitalize(&message))
         }
         StoreError::Conflict { field, .. } => {
-            let mut problem = Problem::field(field, sentence(&said));
+            let mut problem = Problem::field(field, capitalize(&message));
             problem.kind = ProblemKind::Conflict;
             problem
         }
-        StoreError::NotFound { .. } => Problem::new(ProblemKind::NotFound, sentence(&said)),
+        StoreError::NotFound { .. } => Problem::new(ProblemKind::NotFound, capitalize(&message)),
         error => {
             tracing::error!(error = chain(&error), "database error");
             internal()
@@ -101,7 +101,7 @@ fn store_problem(error: StoreError) -> Problem {
 }
 
 /// `text` with a capital letter at its start.
-pub(crate) fn sentence(text: &str) -> String {
+pub(crate) fn capitalize(text: &str) -> String {
     let mut chars = text.chars();
     chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())
 }
@@ -118,7 +118,7 @@ pub fn chain(error: &dyn Error) -> String {
 }
 
 /// The innermost cause of an error, which is the system's or TLS's own word; the error itself where there is no other.
-pub(crate) fn innermost<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
+pub(crate) fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     let mut cause = error;
     while let Some(inner) = cause.source() {
         cause = inner;
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_drivers_words_stay_in_the_log() {
+    fn problem_does_not_expose_the_driver_message() {
         let cause = std::io::Error::other("secret-looking words of a driver");
         let problem = Problem::from(CoreError::caused("reading users", cause));
         assert_eq!(problem.kind, ProblemKind::Internal);
@@ -139,17 +139,17 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_and_a_taken_name_are_told_apart() {
+    fn maps_disk_full_and_name_conflict_to_different_kinds() {
         let full = Problem::from(CoreError::from(StoreError::DiskFull));
         assert_eq!(full.kind, ProblemKind::Unavailable);
         assert!(full.title.starts_with("The disk"), "{}", full.title);
-        let taken = StoreError::Conflict { field: "name", what: "a user of this name is there already".into() };
-        let taken = Problem::from(CoreError::from(taken));
-        assert_eq!((taken.kind, taken.message_for("name").is_some()), (ProblemKind::Conflict, true));
+        let conflict = StoreError::Conflict { field: "name", message: "a user of this name is there already".into() };
+        let conflict = Problem::from(CoreError::from(conflict));
+        assert_eq!((conflict.kind, conflict.message_for("name").is_some()), (ProblemKind::Conflict, true));
     }
 
     #[test]
-    fn a_chain_names_every_layer_once() {
+    fn chain_includes_each_source_once() {
         let error = CoreError::caused("outer", CoreError::caused("middle", std::io::Error::other("inner")));
         assert_eq!(chain(&error), "outer: middle: inner");
     }

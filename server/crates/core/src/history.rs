@@ -16,8 +16,8 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 
 /// A crash loses at most this much history. Each save rewrites a few pages per cluster, however few samples it has.
-const SAVE_EVERY: Duration = Duration::from_secs(5 * 60);
-const PRUNE_EVERY: Duration = Duration::from_secs(3600);
+const SAVE_INTERVAL: Duration = Duration::from_secs(5 * 60);
+const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
 
 area! {
     /// Metric history.
@@ -50,14 +50,10 @@ impl History {
     }
 
     pub(crate) fn start_history_jobs(&self, jobs: &Jobs) {
-        jobs.every_after(
-            "metric_history",
-            SAVE_EVERY,
-            SAVE_EVERY,
-            self,
-            |history| async move { history.save_all().await },
-        );
-        jobs.every_after("metric_history_prune", SAVE_EVERY, PRUNE_EVERY, self, |history| async move {
+        jobs.every_after("metric_history", SAVE_INTERVAL, SAVE_INTERVAL, self, |history| async move {
+            history.save_all().await
+        });
+        jobs.every_after("metric_history_prune", SAVE_INTERVAL, PRUNE_INTERVAL, self, |history| async move {
             Ok(history.database().await?.prune(history.now()).await?)
         });
     }

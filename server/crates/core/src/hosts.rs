@@ -2,22 +2,22 @@
 //! are never returned.
 
 mod add;
+mod bulk;
+mod connection;
 mod contact;
 mod history;
 mod host_cas;
 mod in_use;
-mod judge;
-mod many;
-mod pasted;
-mod reach;
+mod known_hosts;
 mod refresh;
 mod releases;
 pub mod ssh_keys;
 mod sweep;
 mod tasks;
 mod trust;
+mod trust_verdict;
 
-pub(crate) use history::tell as tell_history;
+pub(crate) use history::record_changes;
 
 use crate::{
     actor::Actor,
@@ -78,7 +78,7 @@ impl Hosts {
     /// The storage failed.
     pub async fn hosts(&self, permit: &Permit<act::ViewHosts>) -> Result<Vec<HostSummary>, CoreError> {
         let hosts = self.store.hosts().await?;
-        self.without_hidden(permit.actor(), hosts).await
+        self.redact_hosts(permit.actor(), hosts).await
     }
 
     /// One host.
@@ -87,29 +87,32 @@ impl Hosts {
     /// `NotFound`.
     pub async fn host(&self, permit: &Permit<act::ViewHosts>, id: &HostId) -> Result<HostSummary, CoreError> {
         let host = self.host_summary(id).await?;
-        self.shown_to(permit.actor(), host).await
+        self.redact_host(permit.actor(), host).await
     }
 
     /// A host as `actor` sees it.
-    async fn shown_to(&self, actor: &Actor, host: HostSummary) -> Result<HostSummary, CoreError> {
+    async fn redact_host(&self, actor: &Actor, host: HostSummary) -> Result<HostSummary, CoreError> {
         let id = host.id.clone();
-        let mut hosts = self.without_hidden(actor, vec![host]).await?;
+        let mut hosts = self.redact_hosts(actor, vec![host]).await?;
         hosts.pop().ok_or_else(|| CoreError::not_found("host", id))
     }
 
     /// Hosts as `actor` sees them: they carry no member of a cluster that the actor does not see, nothing of it was found on them,
     /// and no operation works on them for one.
-    async fn without_hidden(&self, actor: &Actor, mut hosts: Vec<HostSummary>) -> Result<Vec<HostSummary>, CoreError> {
-        let seen = actor.rights.seen();
-        if seen.is_all() {
+    async fn redact_hosts(&self, actor: &Actor, mut hosts: Vec<HostSummary>) -> Result<Vec<HostSummary>, CoreError> {
+        let visibility = actor.rights.visible_clusters();
+        if visibility.is_all() {
             return Ok(hosts);
         }
-        let mut working = self.store.claims_of_clusters().await?;
-        working.retain(|(cluster, _)| !seen.sees(cluster));
+        let mut hidden_claims = self.store.claims_of_clusters().await?;
+        hidden_claims.retain(|(cluster, _)| !visibility.can_see(cluster));
         for host in &mut hosts {
-            let carries = host.cluster.take_if(|cluster| !seen.sees(cluster)).is_some();
-            let works = host.operation.take_if(|operation| working.iter().any(|(_, of)| of == operation)).is_some();
-            if let Some(facts) = host.facts.as_mut().filter(|_| carries || works) {
+            let has_hidden_member = host.cluster.take_if(|cluster| !visibility.can_see(cluster)).is_some();
+            let has_hidden_operation = host
+                .operation
+                .take_if(|operation| hidden_claims.iter().any(|(_, claimed_by)| claimed_by == operation))
+                .is_some();
+            if let Some(facts) = host.facts.as_mut().filter(|_| has_hidden_member || has_hidden_operation) {
                 // The whole etcd.conf is among them, with names and addresses of all members.
                 facts.etcd = EtcdFacts::default();
                 facts.ports_in_use.clear();
@@ -148,14 +151,14 @@ impl Hosts {
         edit: HostEdit,
     ) -> Result<HostSummary, CoreError> {
         check_password(edit.sudo_password.as_ref())?;
-        check_name(&edit.name).map_err(|why| Problem::field("name", why))?;
-        let target = SshTarget::parse(&edit.target).map_err(|why| Problem::field("target", why))?;
-        self.know_ssh_key("key", edit.key.as_ref()).await?;
+        check_name(&edit.name).map_err(|reason| Problem::field("name", reason))?;
+        let target = SshTarget::parse(&edit.target).map_err(|reason| Problem::field("target", reason))?;
+        self.ensure_ssh_key_exists("key", edit.key.as_ref()).await?;
         let row = self.host_summary(id).await?;
         let moved = target.address != row.address || target.port != row.port;
-        if let Some(by) = &row.operation {
+        if let Some(operation) = &row.operation {
             return Err(CoreError::conflict(format!(
-                "Operation {by} is using this host; edit the host after the operation ends"
+                "Operation {operation} is using this host; edit the host after the operation ends"
             )));
         }
         if moved && row.cluster.is_some() {
@@ -166,21 +169,21 @@ impl Hosts {
             return Err(CoreError::conflict(title));
         }
         if moved {
-            self.no_drill_runs_on(id, &row.name).await?;
+            self.ensure_no_running_drill(id, &row.name).await?;
         }
         let now = self.clock.now();
         let SshTarget { user, address, port } = target;
         let HostEdit { name, jump, key, elevation, .. } = edit;
         // Also where it moved: it may be the same machine under a new address.
-        let key = self.key_to_note(&row, key).await?;
+        let key = self.effective_host_key(&row, key).await?;
         let changed = HostAddress { name, address, port, user, jump, key, elevation };
         let mut tx = self.store.begin().await?;
-        let known = tx.hosts().await?;
-        if let Some(used) = jump::behind(&known, id).into_iter().find(|host| host.operation.is_some()) {
-            let title = format!("An operation is using {}, which is reached through this host", used.name);
+        let all_hosts = tx.hosts().await?;
+        if let Some(busy) = jump::hosts_behind(&all_hosts, id).into_iter().find(|host| host.operation.is_some()) {
+            let title = format!("An operation is using {}, which is reached through this host", busy.name);
             return Err(CoreError::conflict(title));
         }
-        let then = HostSummary {
+        let updated = HostSummary {
             name: changed.name.clone(),
             address: changed.address.clone(),
             port,
@@ -190,8 +193,8 @@ impl Hosts {
             elevation,
             ..row.clone()
         };
-        jump::check(&known, &then).map_err(|why| Problem::field("jump", why))?;
-        tx.edit_host(id, &changed).await.map_err(|error| taken(error, ""))?;
+        jump::check_jump_host(&all_hosts, &updated).map_err(|reason| Problem::field("jump", reason))?;
+        tx.edit_host(id, &changed).await.map_err(|error| conflict_to_field_error(error, ""))?;
         if moved {
             tx.set_host_trust(id, &Trust::Waiting { offered: Vec::new() }).await?;
             tx.set_host_contact(id, &Contact::Never).await?;
@@ -200,25 +203,26 @@ impl Hosts {
             tx.set_pasted_keys(id, &PastedKeys::default()).await?;
         }
         let draft = AuditDraft::by(permit.actor(), "host.edit", &changed.name);
-        draft.detail(&way_in_words(&known, &then)).write(&mut tx, now).await?;
-        if let Some(before) = known.iter().find(|host| host.id == *id) {
-            history::tell(&mut tx, before, &permit.actor().label(), now).await?;
+        draft.detail(&describe_route(&all_hosts, &updated)).write(&mut tx, now).await?;
+        if let Some(before) = all_hosts.iter().find(|host| host.id == *id) {
+            history::record_changes(&mut tx, before, &permit.actor().label(), now).await?;
         }
         if edit.sudo_password.is_some() {
-            self.keep_password(permit, &mut tx, id, &changed.name, edit.sudo_password.as_ref()).await?;
+            self.store_sudo_password(permit, &mut tx, id, &changed.name, edit.sudo_password.as_ref()).await?;
         }
         tx.commit().await?;
-        self.pool()?.forget(id).await;
+        self.pool()?.remove(id).await;
         let trusted = matches!(row.trust, Trust::Trusted { .. });
-        let entered = |host: &HostSummary| (host.user.clone(), host.jump.clone(), host.key.clone(), host.elevation);
-        if moved || (!trusted && then.jump != row.jump) {
-            self.fetch_in_background(id.clone());
-        } else if trusted && (edit.sudo_password.is_some() || entered(&then) != entered(&row)) {
+        let login_settings =
+            |host: &HostSummary| (host.user.clone(), host.jump.clone(), host.key.clone(), host.elevation);
+        if moved || (!trusted && updated.jump != row.jump) {
+            self.scan_keys_in_background(id.clone());
+        } else if trusted && (edit.sudo_password.is_some() || login_settings(&updated) != login_settings(&row)) {
             // What the last contact came to says nothing of the new way in.
-            self.look_again(id);
+            self.inspect_in_background(id);
         }
-        self.fetch_behind(id).await?;
-        self.shown_to(permit.actor(), self.told(id).await?).await
+        self.scan_hosts_behind(id).await?;
+        self.redact_host(permit.actor(), self.publish_host(id).await?).await
     }
 
     /// Keeps a sudo password sealed, or drops it.
@@ -234,16 +238,16 @@ impl Hosts {
         check_password(password.as_ref())?;
         let row = self.host_summary(id).await?;
         let mut tx = self.store.begin().await?;
-        self.keep_password(permit, &mut tx, id, &row.name, password.as_ref()).await?;
+        self.store_sudo_password(permit, &mut tx, id, &row.name, password.as_ref()).await?;
         tx.commit().await?;
-        self.pool()?.forget(id).await;
+        self.pool()?.remove(id).await;
         if row.elevation == Elevation::SudoPassword && matches!(row.trust, Trust::Trusted { .. }) {
-            self.look_again(id);
+            self.inspect_in_background(id);
         }
-        self.shown_to(permit.actor(), self.told(id).await?).await
+        self.redact_host(permit.actor(), self.publish_host(id).await?).await
     }
 
-    async fn keep_password(
+    async fn store_sudo_password(
         &self,
         permit: &Permit<act::ManageHosts>,
         tx: &mut Tx,
@@ -252,8 +256,8 @@ impl Hosts {
         password: Option<&SecretString>,
     ) -> Result<(), CoreError> {
         let now = self.clock.now();
-        let sealed = password.map(|p| (SecretId::from_random(self.random()), p));
-        tx.set_host_password(id, sealed, now).await?;
+        let secret = password.map(|p| (SecretId::from_random(self.random()), p));
+        tx.set_host_password(id, secret, now).await?;
         let (detail, text) = match password {
             Some(_) => ("set", "Sudo password stored"),
             None => ("removed", "Sudo password removed"),
@@ -268,10 +272,13 @@ impl Hosts {
     /// # Errors
     /// `Conflict` while an operation claims it, a cluster has a member on it, drills are made there, or other hosts are reached
     /// through it.
-    pub async fn forget_host(&self, permit: &Permit<act::ManageHosts>, id: &HostId) -> Result<(), CoreError> {
+    pub async fn remove_host(&self, permit: &Permit<act::ManageHosts>, id: &HostId) -> Result<(), CoreError> {
         let host = self.host_summary(id).await?;
-        if let Some(by) = &host.operation {
-            return Err(CoreError::conflict(format!("Operation {by} is using {}; wait until it ends", host.name)));
+        if let Some(operation) = &host.operation {
+            return Err(CoreError::conflict(format!(
+                "Operation {operation} is using {}; wait until it ends",
+                host.name
+            )));
         }
         if host.cluster.is_some() {
             let title = format!(
@@ -280,12 +287,12 @@ impl Hosts {
             );
             return Err(CoreError::conflict(title));
         }
-        self.no_drill_needs(id, &host.name).await?;
+        self.ensure_not_used_for_drills(id, &host.name).await?;
         let mut tx = self.store.begin().await?;
         tx.delete_host(id).await?;
         AuditDraft::by(permit.actor(), "host.forget", &host.name).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
-        self.pool()?.forget(id).await;
+        self.pool()?.remove(id).await;
         self.publish(LiveMessage::HostChanged { host: id.clone() });
         Ok(())
     }
@@ -294,15 +301,15 @@ impl Hosts {
         self.store.host(id).await?.ok_or_else(|| CoreError::not_found("host", id))
     }
 
-    async fn told(&self, id: &HostId) -> Result<HostSummary, CoreError> {
+    async fn publish_host(&self, id: &HostId) -> Result<HostSummary, CoreError> {
         self.publish(LiveMessage::HostChanged { host: id.clone() });
         self.host_summary(id).await
     }
 }
 
 /// `user@address:port`, and what it is reached through.
-fn way_in_words(hosts: &[HostSummary], host: &HostSummary) -> String {
-    match jump::way(hosts, host).first() {
+fn describe_route(hosts: &[HostSummary], host: &HostSummary) -> String {
+    match jump::jump_chain(hosts, host).first() {
         None => host.target(),
         Some(jump) => format!("{} through {}", host.target(), jump.name),
     }
@@ -318,9 +325,9 @@ fn check_password(password: Option<&SecretString>) -> Result<(), CoreError> {
 }
 
 /// A clash belongs at its field; `prefix` says in which line of a form.
-fn taken(error: StoreError, prefix: &str) -> CoreError {
+fn conflict_to_field_error(error: StoreError, prefix: &str) -> CoreError {
     match error {
-        StoreError::Conflict { field, what } => Problem::field(format!("{prefix}{field}"), what).into(),
+        StoreError::Conflict { field, message } => Problem::field(format!("{prefix}{field}"), message).into(),
         other => other.into(),
     }
 }
@@ -328,25 +335,25 @@ fn taken(error: StoreError, prefix: &str) -> CoreError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::a_console;
-    use quorate_domain::{ClusterId, ClusterRole, Rights, Role, RoleIn, Timestamp};
+    use crate::testing::test_console;
+    use quorate_domain::{ClusterId, ClusterRole, Rights, Role, RoleAssignment, Timestamp};
 
     #[tokio::test]
-    async fn a_host_carries_no_member_of_a_cluster_that_is_not_seen() {
-        let (_dir, console) = a_console().await;
-        let (gone, seen) = (ClusterId::from_random([1; 10]), ClusterId::from_random([2; 10]));
+    async fn host_does_not_reveal_a_hidden_cluster() {
+        let (_dir, console) = test_console().await;
+        let (hidden, visible) = (ClusterId::from_random([1; 10]), ClusterId::from_random([2; 10]));
         let row = |cluster: &ClusterId| {
             let target = SshTarget::parse("root@10.0.0.1").expect("a target");
             let row = console.hosts.new_row(target, "near".into(), None, Timestamp(1));
             HostSummary { cluster: Some(cluster.clone()), ..row }
         };
-        let clusters = vec![RoleIn { cluster: gone.clone(), role: ClusterRole::None }];
-        let anna = Actor { rights: Rights { clusters, ..Rights::of(Role::Admin) }, ..Actor::cli() };
-        let of = async |actor: &Actor| -> Vec<Option<ClusterId>> {
-            let hosts = console.hosts.without_hidden(actor, vec![row(&gone), row(&seen)]).await.expect("read");
+        let clusters = vec![RoleAssignment { cluster: hidden.clone(), role: ClusterRole::None }];
+        let anna = Actor { rights: Rights { clusters, ..Rights::from_role(Role::Admin) }, ..Actor::cli() };
+        let clusters_shown_to = async |actor: &Actor| -> Vec<Option<ClusterId>> {
+            let hosts = console.hosts.redact_hosts(actor, vec![row(&hidden), row(&visible)]).await.expect("read");
             hosts.into_iter().map(|host| host.cluster).collect()
         };
-        assert_eq!(of(&anna).await, [None, Some(seen.clone())]);
-        assert_eq!(of(&Actor::cli()).await, [Some(gone.clone()), Some(seen.clone())]);
+        assert_eq!(clusters_shown_to(&anna).await, [None, Some(visible.clone())]);
+        assert_eq!(clusters_shown_to(&Actor::cli()).await, [Some(hidden.clone()), Some(visible.clone())]);
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tracing::Instrument;
 
 /// A run counts as stalled after this time, or after the job's period if that is longer.
-const STALLED: Duration = Duration::from_secs(30 * 60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// The last completed run of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Jobs {
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 ticks.tick().await;
-                jobs.deadlines().insert(name.clone(), Instant::now() + period.max(STALLED));
+                jobs.deadlines().insert(name.clone(), Instant::now() + period.max(STALL_TIMEOUT));
                 let succeeded = match AssertUnwindSafe(run(state.clone())).catch_unwind().await {
                     Ok(result) => {
                         result.inspect_err(|error| tracing::warn!(error = chain(error), "job failed")).is_ok()
@@ -101,8 +101,8 @@ impl Jobs {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::a_console;
-    use quorate_testkit::{etcd::PATIENCE, until::until};
+    use crate::testing::test_console;
+    use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until};
     use std::{
         sync::{
             Arc,
@@ -113,19 +113,19 @@ mod tests {
 
     #[tokio::test]
     async fn a_job_that_panics_is_reported_and_runs_again() {
-        let (_dir, console) = a_console().await;
+        let (_dir, console) = test_console().await;
         let (jobs, broken) = (&console.jobs, Arc::new(AtomicBool::new(true)));
         jobs.every("example", Duration::from_millis(10), &broken, |broken| async move {
             assert!(!broken.load(Ordering::SeqCst), "a fault in the job");
             Ok(())
         });
         let succeeded = || jobs.last_runs().get("example").map(|run| run.succeeded);
-        until(PATIENCE, "the panic is reported", async || succeeded() == Some(false)).await;
+        until(SETTLE_TIMEOUT, "the panic is reported", async || succeeded() == Some(false)).await;
         let metrics = "quorate_job_last_run_success{name=\"example\"} 0";
         assert!(crate::console::job_metrics(&jobs.last_runs()).contains(metrics));
         assert!(jobs.stopped().contains_key("example"));
         broken.store(false, Ordering::SeqCst);
-        until(PATIENCE, "the job runs again", async || succeeded() == Some(true)).await;
+        until(SETTLE_TIMEOUT, "the job runs again", async || succeeded() == Some(true)).await;
         assert!(jobs.stopped().is_empty());
     }
 }

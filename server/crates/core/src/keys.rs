@@ -2,6 +2,7 @@
 //! masked value is audited, and audit records never contain values.
 
 mod browse;
+mod bulk_access;
 pub(crate) mod client;
 mod compare;
 mod edit;
@@ -10,33 +11,32 @@ mod export;
 mod files;
 mod follow;
 mod history;
-mod kept;
-mod lately;
 mod leases;
 mod members;
 mod opened;
 mod preview;
+mod revision_history;
 mod rules;
 mod settings;
+mod stored_files;
 mod undo;
 mod usage;
 mod values;
-mod work;
 
-pub(crate) use self::opened::Opened;
+pub(crate) use self::opened::OpenedSnapshotRegistry;
+pub(crate) use bulk_access::{KeyLocation, key_locations};
 pub use edit::MovePermit;
 pub use etcd_users::EtcdChange;
 pub use export::{Export, ExportQuery};
-pub(crate) use files::KEPT_MILLIS;
-pub use kept::Download;
+pub(crate) use files::KEY_FILE_RETENTION_MILLIS;
 pub use quorate_keys::files::FileFormat;
-pub(crate) use work::{KeyPlace, places};
+pub use stored_files::KeyFileDownload;
 
 use crate::{audit::Audit, auth::Auth, backups::Backups, clusters::Clusters, context::area, error::CoreError};
-use client::Clients;
+use client::KeyClientCache;
 use quorate_domain::ClusterId;
-use quorate_keys::{Budget, Keeper};
-use rules::Granted;
+use quorate_keys::{IndexMaintainer, IndexMemoryBudget};
+use rules::EtcdGrantCache;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -45,40 +45,40 @@ use std::{
 use tokio::time::Instant;
 
 /// For how long an index is kept after somebody looked.
-const KEPT: Duration = Duration::from_secs(600);
+const INDEX_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Work that may take longer than a task of the runtime should.
-async fn unhurried<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, CoreError> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, CoreError> {
     tokio::task::spawn_blocking(work).await.map_err(|e| CoreError::caused("the key processing task failed", e))
 }
 
 area! {
     /// The keys of clusters and of opened snapshots.
-    Keys { audit: Audit, auth: Auth, clusters: Clusters, backups: Backups, opened: Arc<Opened>, budget: Arc<Budget> }
-    state { parts: KeyParts }
+    Keys { audit: Audit, auth: Auth, clusters: Clusters, backups: Backups, opened: Arc<OpenedSnapshotRegistry>, budget: Arc<IndexMemoryBudget> }
+    state { caches: KeyCaches }
 }
 
 /// The connections and indexes of each cluster.
 #[derive(Default)]
-struct KeyParts {
-    clients: Clients,
-    granted: Granted,
-    indexes: Looked<Keeper>,
+struct KeyCaches {
+    clients: KeyClientCache,
+    etcd_grants: EtcdGrantCache,
+    indexes: IdleCache<IndexMaintainer>,
 }
 
 impl Keys {
     /// Drops the connections, permissions and index of a cluster.
-    pub(crate) fn forget(&self, cluster: &ClusterId) {
-        self.parts.indexes.drop_one(cluster);
-        self.parts.granted.forget(cluster);
-        self.parts.clients.forget(cluster);
+    pub(crate) fn evict_cluster(&self, cluster: &ClusterId) {
+        self.caches.indexes.remove(cluster);
+        self.caches.etcd_grants.evict_cluster(cluster);
+        self.caches.clients.evict_cluster(cluster);
     }
 
     /// Drops all indexes and closes all opened snapshots.
-    pub(crate) async fn close_keys(&self) {
-        self.parts.indexes.close();
+    pub(crate) async fn shutdown(&self) {
+        self.caches.indexes.close();
         for etcd in self.opened.close() {
-            if let Err(error) = etcd.end().await {
+            if let Err(error) = etcd.stop().await {
                 tracing::warn!(%error, "could not remove a temporary etcd");
             }
         }
@@ -86,53 +86,53 @@ impl Keys {
 }
 
 /// Things of clusters that are kept while somebody looks at them. Dropping one ends it.
-struct Looked<T>(Mutex<Inner<T>>);
+struct IdleCache<T>(Mutex<IdleCacheState<T>>);
 
-struct Inner<T> {
-    kept: BTreeMap<ClusterId, (Arc<T>, Instant)>,
+struct IdleCacheState<T> {
+    entries: BTreeMap<ClusterId, (Arc<T>, Instant)>,
     closed: bool,
 }
 
-impl<T> Default for Looked<T> {
+impl<T> Default for IdleCache<T> {
     fn default() -> Self {
-        Self(Mutex::new(Inner { kept: BTreeMap::new(), closed: false }))
+        Self(Mutex::new(IdleCacheState { entries: BTreeMap::new(), closed: false }))
     }
 }
 
-impl<T> Looked<T> {
+impl<T> IdleCache<T> {
     /// The cluster's, looked at `now`; `make` makes it where there is none. None once closed.
-    fn look(&self, cluster: &ClusterId, now: Instant, make: impl FnOnce() -> T) -> Option<Arc<T>> {
+    fn get_or_create(&self, cluster: &ClusterId, now: Instant, create: impl FnOnce() -> T) -> Option<Arc<T>> {
         let mut inner = self.inner();
         if inner.closed {
             return None;
         }
-        let (kept, looked) = inner.kept.entry(cluster.clone()).or_insert_with(|| (Arc::new(make()), now));
-        *looked = now;
-        Some(kept.clone())
+        let (value, last_used) = inner.entries.entry(cluster.clone()).or_insert_with(|| (Arc::new(create()), now));
+        *last_used = now;
+        Some(value.clone())
     }
 
     /// The cluster's, where there is one; does not count as a look.
     fn peek(&self, cluster: &ClusterId) -> Option<Arc<T>> {
-        self.inner().kept.get(cluster).map(|(kept, _)| kept.clone())
+        self.inner().entries.get(cluster).map(|(value, _)| value.clone())
     }
 
     /// Drops what nobody looked at since [`KEPT`] before `now`.
-    fn sweep(&self, now: Instant) {
-        self.inner().kept.retain(|_, (_, looked)| now.duration_since(*looked) < KEPT);
+    fn evict_idle(&self, now: Instant) {
+        self.inner().entries.retain(|_, (_, last_used)| now.duration_since(*last_used) < INDEX_IDLE_TIMEOUT);
     }
 
-    fn drop_one(&self, cluster: &ClusterId) {
-        self.inner().kept.remove(cluster);
+    fn remove(&self, cluster: &ClusterId) {
+        self.inner().entries.remove(cluster);
     }
 
     /// Drops all, and makes none any more: a request may come while the console stops.
     fn close(&self) {
         let mut inner = self.inner();
-        inner.kept.clear();
+        inner.entries.clear();
         inner.closed = true;
     }
 
-    fn inner(&self) -> MutexGuard<'_, Inner<T>> {
+    fn inner(&self) -> MutexGuard<'_, IdleCacheState<T>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -146,26 +146,26 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_looks_at_is_dropped_and_made_anew() {
-        let (looked, start) = (Looked::default(), Instant::now());
+    fn idle_entries_are_evicted_and_recreated() {
+        let (cache, start) = (IdleCache::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        let first = looked.look(&cluster(1), at(0), || 1).expect("open");
-        looked.look(&cluster(2), at(500), || 2).expect("open");
-        looked.sweep(at(599));
-        assert_eq!(looked.look(&cluster(1), at(599), || 3).expect("open"), first, "kept and looked at again");
-        looked.sweep(at(1100));
-        assert!(looked.peek(&cluster(1)).is_some() && looked.peek(&cluster(2)).is_none());
-        assert_eq!(*looked.look(&cluster(2), at(1100), || 4).expect("open"), 4);
-        looked.drop_one(&cluster(2));
-        assert!(looked.peek(&cluster(2)).is_none());
+        let first = cache.get_or_create(&cluster(1), at(0), || 1).expect("open");
+        cache.get_or_create(&cluster(2), at(500), || 2).expect("open");
+        cache.evict_idle(at(599));
+        assert_eq!(cache.get_or_create(&cluster(1), at(599), || 3).expect("open"), first, "kept and looked at again");
+        cache.evict_idle(at(1100));
+        assert!(cache.peek(&cluster(1)).is_some() && cache.peek(&cluster(2)).is_none());
+        assert_eq!(*cache.get_or_create(&cluster(2), at(1100), || 4).expect("open"), 4);
+        cache.remove(&cluster(2));
+        assert!(cache.peek(&cluster(2)).is_none());
     }
 
     #[test]
-    fn nothing_is_made_once_the_console_stops() {
-        let looked = Looked::default();
-        looked.look(&cluster(1), Instant::now(), || 1).expect("open");
-        looked.close();
-        assert!(looked.peek(&cluster(1)).is_none());
-        assert!(looked.look(&cluster(1), Instant::now(), || 2).is_none());
+    fn creates_no_entry_after_close() {
+        let cache = IdleCache::default();
+        cache.get_or_create(&cluster(1), Instant::now(), || 1).expect("open");
+        cache.close();
+        assert!(cache.peek(&cluster(1)).is_none());
+        assert!(cache.get_or_create(&cluster(1), Instant::now(), || 2).is_none());
     }
 }

@@ -28,16 +28,16 @@ mod random;
 #[cfg(test)]
 mod testing;
 
-pub use actor::{Actor, Via};
+pub use actor::{Actor, AuthMethod};
 pub use auth::{
-    oidc::{Arrived, OidcAnswer, OidcAttempt},
-    sessions::{Entered, Halfway, LoggedIn},
-    users::{KNOWN_SECONDS, KnownBrowser},
+    oidc::{OidcAttempt, OidcCallback, OidcOutcome},
+    sessions::{LoggedIn, LoginOutcome, PendingLogin},
+    users::{KNOWN_BROWSER_TTL_SECONDS, KnownBrowser},
 };
 pub use config::Config;
 pub use console::{AfterRestore, Console};
 pub use error::CoreError;
 pub use hosts::HostEdit;
 pub use permit::{Permit, RunPermit, act};
-pub use quorate_etcd::Material;
+pub use quorate_etcd::RawCredentials;
 pub use quorate_store::SnapshotFilter;

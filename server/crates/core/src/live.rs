@@ -4,38 +4,38 @@
 
 pub mod assemble;
 pub mod events;
+#[cfg(test)]
+pub(crate) mod fixtures;
 mod hub;
 mod link;
-mod pace;
+mod poll_schedule;
 mod poller;
 mod recorder;
-#[cfg(test)]
-pub(crate) mod sample;
 mod sampler;
 mod scrape;
-mod told;
+mod serialized_message;
 mod trend;
 
 pub use events::NewEvent;
 pub use hub::{LiveSubscription, OutputSource};
 pub use link::DirectEndpoints;
-pub use told::Told;
+pub use serialized_message::SerializedMessage;
 
 use crate::clock::Clock;
 use async_trait::async_trait;
 use hub::Hub;
-use poller::{Inputs, Poller, Refresh};
+use poller::{Poller, PollerInputs, Refresh};
 use quorate_domain::{
     ClusterId, HostId, OperationId, Timestamp,
     cluster::{ClusterEvent, ClusterRecord, ClusterView, UnitState},
     fleet::ClusterNotes,
-    history::{Recent, Sample},
+    history::{RecentMetrics, Sample},
+    json_u64::JsonU64,
     live::LiveMessage,
     trend::Trend,
-    wide::Wide,
 };
 use quorate_etcd::MemberEndpoint;
-use recorder::{Batch, Recorder};
+use recorder::{EventBatch, EventRecorder};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -57,7 +57,7 @@ pub struct MemberAddress {
 
 /// Knows the way to a member: directly, or through its host's SSH connection.
 #[async_trait]
-pub trait Endpoints: Send + Sync + 'static {
+pub trait EndpointResolver: Send + Sync + 'static {
     /// The way to `member` of `cluster`. Asked for at the first tick and again after each failed one (up to four times
     /// a second), never twice at once for one member; the future is not cancelled when a tick's deadline passes.
     ///
@@ -73,41 +73,51 @@ pub trait EventSink: Send + Sync + 'static {
     ///
     /// # Errors
     /// Why not; the same batch is tried again until it is kept.
-    async fn keep(&self, cluster: &ClusterId, at: Timestamp, events: &[NewEvent]) -> Result<Vec<ClusterEvent>, String>;
+    async fn store_events(
+        &self,
+        cluster: &ClusterId,
+        at: Timestamp,
+        events: &[NewEvent],
+    ) -> Result<Vec<ClusterEvent>, String>;
 }
 
 /// The live half of the console. Cheap to clone; clones are the same. Needs a tokio runtime.
 #[derive(Clone)]
 pub struct Live {
-    inner: Arc<Inner>,
+    inner: Arc<LiveState>,
 }
 
-struct Inner {
+struct LiveState {
     hub: Arc<Hub>,
     clock: Arc<dyn Clock>,
-    endpoints: Arc<dyn Endpoints>,
-    clusters: Mutex<BTreeMap<ClusterId, Watched>>,
-    recorder: mpsc::UnboundedSender<Batch>,
+    endpoints: Arc<dyn EndpointResolver>,
+    clusters: Mutex<BTreeMap<ClusterId, PollerHandle>>,
+    recorder: mpsc::UnboundedSender<EventBatch>,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
 
 /// A cluster that is being polled.
-struct Watched {
-    inputs: watch::Sender<Inputs>,
+struct PollerHandle {
+    inputs: watch::Sender<PollerInputs>,
     refresh: mpsc::UnboundedSender<Refresh>,
     stop: CancellationToken,
 }
 
 impl Live {
     /// Nothing is polled yet. `version` is the console's, told to every tab.
-    pub fn new(version: &str, clock: Arc<dyn Clock>, endpoints: Arc<dyn Endpoints>, sink: Arc<dyn EventSink>) -> Self {
+    pub fn new(
+        version: &str,
+        clock: Arc<dyn Clock>,
+        endpoints: Arc<dyn EndpointResolver>,
+        sink: Arc<dyn EventSink>,
+    ) -> Self {
         let hub = Arc::new(Hub::new(version));
         let stop = CancellationToken::new();
         let tasks = TaskTracker::new();
         let (recorder, batches) = mpsc::unbounded_channel();
-        tasks.spawn(Recorder::new(sink, hub.clone(), stop.clone()).run(batches));
-        Self { inner: Arc::new(Inner { hub, clock, endpoints, clusters: Mutex::default(), recorder, tasks, stop }) }
+        tasks.spawn(EventRecorder::new(sink, hub.clone(), stop.clone()).run(batches));
+        Self { inner: Arc::new(LiveState { hub, clock, endpoints, clusters: Mutex::default(), recorder, tasks, stop }) }
     }
 
     /// Polls a cluster from now on; its first view ("not seen yet") is there when this returns. A cluster that is
@@ -120,36 +130,40 @@ impl Live {
     pub fn add_all(&self, clusters: Vec<(ClusterRecord, ClusterNotes)>) {
         let count = clusters.len();
         for (index, (record, notes)) in clusters.into_iter().enumerate() {
-            self.start(record, Some(Inputs { notes, ..Inputs::default() }), pace::first_poll(index, count));
+            self.start(
+                record,
+                Some(PollerInputs { notes, ..PollerInputs::default() }),
+                poll_schedule::first_poll_delay(index, count),
+            );
         }
     }
 
-    fn start(&self, record: ClusterRecord, inputs: Option<Inputs>, delay: Duration) {
+    fn start(&self, record: ClusterRecord, inputs: Option<PollerInputs>, delay: Duration) {
         let id = record.id.clone();
         let mut clusters = self.clusters();
-        let kept = clusters.remove(&id).map(|old| {
+        let previous_inputs = clusters.remove(&id).map(|old| {
             old.stop.cancel();
-            Inputs { record: None, ..old.inputs.borrow().clone() }
+            PollerInputs { record: None, ..old.inputs.borrow().clone() }
         });
         self.inner.hub.open(&id);
-        let inputs = watch::Sender::new(kept.or(inputs).unwrap_or_default());
+        let inputs = watch::Sender::new(previous_inputs.or(inputs).unwrap_or_default());
         let (refresh, requests) = mpsc::unbounded_channel();
-        let watched = Watched { refresh, stop: self.inner.stop.child_token(), inputs };
+        let handle = PollerHandle { refresh, stop: self.inner.stop.child_token(), inputs };
         let mut poller = Poller::new(
             record,
             self.inner.hub.clone(),
             self.inner.clock.clone(),
             self.inner.endpoints.clone(),
             self.inner.recorder.clone(),
-            watched.inputs.subscribe(),
+            handle.inputs.subscribe(),
         );
         poller.publish();
-        self.inner.tasks.spawn(poller.run(delay, requests, watched.stop.clone()));
-        clusters.insert(id, watched);
+        self.inner.tasks.spawn(poller.run(delay, requests, handle.stop.clone()));
+        clusters.insert(id, handle);
     }
 
     /// Stops polling a cluster and tells every tab that it is gone. Nothing if it is not polled.
-    pub fn forget(&self, cluster: &ClusterId) {
+    pub fn remove(&self, cluster: &ClusterId) {
         if let Some(old) = self.clusters().remove(cluster) {
             old.stop.cancel();
             self.inner.hub.close(cluster);
@@ -167,44 +181,44 @@ impl Live {
     }
 
     /// A channel that always holds the newest view (none only before the first); closed when the cluster is forgotten.
-    pub fn follow(&self, cluster: &ClusterId) -> Option<watch::Receiver<Option<Arc<ClusterView>>>> {
-        self.inner.hub.follow(cluster)
+    pub fn watch_view(&self, cluster: &ClusterId) -> Option<watch::Receiver<Option<Arc<ClusterView>>>> {
+        self.inner.hub.watch_view(cluster)
     }
 
     /// Tells where the members are expected from now on. Who is in the cluster is the cluster's to say: a member that is
     /// expected and not in it yet is not shown.
     pub fn set_record(&self, record: ClusterRecord) {
         let id = record.id.clone();
-        self.change(&id, |inputs| inputs.record = Some(Arc::new(record)));
+        self.update_inputs(&id, |inputs| inputs.record = Some(Arc::new(record)));
         self.refresh(&id);
     }
 
     /// Makes the poller open new connections, with the cluster's latest record and credentials.
     pub fn reconnect(&self, cluster: &ClusterId) {
-        self.change(cluster, |inputs| inputs.reconnects += 1);
+        self.update_inputs(cluster, |inputs| inputs.reconnects += 1);
         self.refresh(cluster);
     }
 
     /// Names the unfinished operation on a cluster; shown at once.
     pub fn set_operation(&self, cluster: &ClusterId, operation: Option<OperationId>) {
-        self.change(cluster, |inputs| inputs.operation = operation);
+        self.update_inputs(cluster, |inputs| inputs.operation = operation);
     }
 
     /// Tells the state of the etcd units on some hosts; shown at once, other hosts' stay.
     pub fn set_units(&self, cluster: &ClusterId, units: impl IntoIterator<Item = (HostId, UnitState)>) {
-        self.change(cluster, |inputs| inputs.units.extend(units));
+        self.update_inputs(cluster, |inputs| inputs.units.extend(units));
     }
 
     /// Tells what people noted about a cluster; shown at once.
     pub fn set_notes(&self, cluster: &ClusterId, notes: ClusterNotes) {
-        self.change(cluster, |inputs| inputs.notes = notes);
+        self.update_inputs(cluster, |inputs| inputs.notes = notes);
         // An unreachable cluster is polled rarely. Its outdated view would raise an alert when a maintenance window ends.
         self.refresh(cluster);
     }
 
     /// Names the hosts that a rescue of a cluster went on without and that are not fenced yet; shown at once.
     pub fn set_unfenced(&self, cluster: &ClusterId, hosts: Vec<String>) {
-        self.change(cluster, |inputs| inputs.unfenced = hosts);
+        self.update_inputs(cluster, |inputs| inputs.unfenced = hosts);
     }
 
     /// The last hour of a cluster in steps of so many seconds (a multiple of ten); none when it is not polled.
@@ -213,18 +227,21 @@ impl Live {
     }
 
     /// How far a cluster's revision had come in the last hour, oldest first.
-    pub fn revisions(&self, cluster: &ClusterId) -> Vec<(Timestamp, Wide)> {
+    pub fn revisions(&self, cluster: &ClusterId) -> Vec<(Timestamp, JsonU64)> {
         self.inner.hub.sampler(cluster).map_or_else(Vec::new, |sampler| sampler.lock().ring.revisions())
     }
 
     /// The latest commit and peer latencies in microseconds, unless they are older than `millis`; see [`Trend`].
-    pub fn latencies(&self, cluster: &ClusterId, millis: i64) -> (Option<u32>, Option<u32>) {
+    pub fn latencies(&self, cluster: &ClusterId, max_age_millis: i64) -> (Option<u32>, Option<u32>) {
         let now = self.inner.clock.now();
-        self.inner.hub.sampler(cluster).map_or((None, None), |sampler| sampler.lock().ring.latencies(millis, now))
+        self.inner
+            .hub
+            .sampler(cluster)
+            .map_or((None, None), |sampler| sampler.lock().ring.latencies(max_age_millis, now))
     }
 
     /// A summary of a cluster's latest samples.
-    pub fn recent(&self, cluster: &ClusterId) -> Recent {
+    pub fn recent(&self, cluster: &ClusterId) -> RecentMetrics {
         let now = self.inner.clock.now();
         self.inner.hub.sampler(cluster).map(|sampler| sampler.lock().recent(now)).unwrap_or_default()
     }
@@ -253,15 +270,15 @@ impl Live {
     }
 
     fn request(&self, cluster: &ClusterId, request: Refresh) {
-        if let Some(watched) = self.clusters().get(cluster) {
+        if let Some(handle) = self.clusters().get(cluster) {
             // Fails only when the console stops.
-            let _ = watched.refresh.send(request);
+            let _ = handle.refresh.send(request);
         }
     }
 
     /// Tells every tab something that is not a view: operations, their output, hosts.
-    pub fn tell(&self, message: LiveMessage) {
-        self.inner.hub.tell(message);
+    pub fn publish(&self, message: LiveMessage) {
+        self.inner.hub.publish(message);
     }
 
     /// A tab's stream: `Hello`, the whole picture, then changes; it ends when `end` is cancelled. While it lives, it
@@ -277,9 +294,9 @@ impl Live {
         self.inner.tasks.wait().await;
     }
 
-    fn change(&self, cluster: &ClusterId, edit: impl FnOnce(&mut Inputs)) {
-        if let Some(watched) = self.clusters().get(cluster) {
-            watched.inputs.send_if_modified(|inputs| {
+    fn update_inputs(&self, cluster: &ClusterId, edit: impl FnOnce(&mut PollerInputs)) {
+        if let Some(handle) = self.clusters().get(cluster) {
+            handle.inputs.send_if_modified(|inputs| {
                 let before = inputs.clone();
                 edit(inputs);
                 *inputs != before
@@ -287,7 +304,7 @@ impl Live {
         }
     }
 
-    fn clusters(&self) -> MutexGuard<'_, BTreeMap<ClusterId, Watched>> {
+    fn clusters(&self) -> MutexGuard<'_, BTreeMap<ClusterId, PollerHandle>> {
         self.inner.clusters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -28,11 +28,11 @@ use std::{
 };
 use tokio::sync::watch;
 
-const EVALUATE_EVERY: Duration = Duration::from_secs(1);
-const BACKUPS_EVERY: Duration = Duration::from_secs(5);
-const INSPECT_EVERY: Duration = Duration::from_secs(5);
-const ALERTS_MAX: u32 = 1000;
-const FLEET_FINDINGS_MAX: usize = 20;
+const EVALUATE_INTERVAL: Duration = Duration::from_secs(1);
+const BACKUP_STATUS_INTERVAL: Duration = Duration::from_secs(5);
+const INSPECT_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_ALERTS: u32 = 1000;
+const MAX_FLEET_FINDINGS: usize = 20;
 
 area! {
     /// Findings and alerts.
@@ -49,19 +49,19 @@ area! {
 
 impl Monitoring {
     pub(crate) fn start_jobs(&self) {
-        self.jobs.every("backup_status", BACKUPS_EVERY, self, |service| async move {
+        self.jobs.every("backup_status", BACKUP_STATUS_INTERVAL, self, |service| async move {
             // Before and after, because a snapshot can start or end in between.
-            let mut taking = service.store.snapshots_taking().await?;
+            let mut taking = service.store.snapshots_in_progress().await?;
             let healths = service.backups.all_backup_healths().await?;
-            taking.extend(service.store.snapshots_taking().await?);
+            taking.extend(service.store.snapshots_in_progress().await?);
             service.taking_snapshots.send_replace(taking.into_iter().filter_map(|snapshot| snapshot.cluster).collect());
             Ok(service.backup_status.send_replace(Arc::new(healths.into_iter().collect())))
         });
         // The first poll comes first, because it decides whether drift can be read.
-        self.jobs.every_after("inspection", INSPECT_EVERY, INSPECT_EVERY, self, |service| async move {
+        self.jobs.every_after("inspection", INSPECT_INTERVAL, INSPECT_INTERVAL, self, |service| async move {
             service.inspect_due().await
         });
-        self.jobs.every("findings", EVALUATE_EVERY, self, |service| async move { service.evaluate().await });
+        self.jobs.every("findings", EVALUATE_INTERVAL, self, |service| async move { service.evaluate().await });
     }
 
     /// The backup status of all clusters, a few seconds old.
@@ -86,17 +86,19 @@ impl Monitoring {
     /// The findings of the console and of all clusters that the caller sees, worst first.
     pub fn findings(&self, permit: &Permit<act::ViewClusters>) -> Vec<FindingStatus> {
         let rights = &permit.actor().rights;
-        self.all_findings().iter().filter(|status| rights.sees_of(status.cluster.as_ref())).cloned().collect()
+        self.all_findings().iter().filter(|status| rights.can_see_object_in(status.cluster.as_ref())).cloned().collect()
     }
 
     /// The most urgent of those findings.
     pub fn fleet_findings(&self, permit: &Permit<act::ViewClusters>) -> FleetFindings {
         let (all, rights) = (self.all_findings(), &permit.actor().rights);
-        let mut urgent: Vec<&FindingStatus> =
-            all.iter().filter(|status| status.needs_attention() && rights.sees_of(status.cluster.as_ref())).collect();
+        let mut urgent: Vec<&FindingStatus> = all
+            .iter()
+            .filter(|status| status.needs_attention() && rights.can_see_object_in(status.cluster.as_ref()))
+            .collect();
         urgent.sort_by_key(|status| status.silenced);
-        let more = urgent.len().saturating_sub(FLEET_FINDINGS_MAX);
-        FleetFindings { findings: urgent.into_iter().take(FLEET_FINDINGS_MAX).cloned().collect(), more }
+        let more = urgent.len().saturating_sub(MAX_FLEET_FINDINGS);
+        FleetFindings { findings: urgent.into_iter().take(MAX_FLEET_FINDINGS).cloned().collect(), more }
     }
 
     /// The findings of the permit's cluster, worst first.
@@ -121,8 +123,8 @@ impl Monitoring {
         before: Option<i64>,
         limit: u32,
     ) -> Result<Vec<Alert>, CoreError> {
-        let seen = permit.actor().rights.seen();
-        Ok(self.store.alerts(state, cluster, before, limit.clamp(1, ALERTS_MAX), &seen).await?)
+        let visibility = permit.actor().rights.visible_clusters();
+        Ok(self.store.alerts(state, cluster, before, limit.clamp(1, MAX_ALERTS), &visibility).await?)
     }
 
     /// The thresholds and dismissed findings of the permit's cluster.
@@ -140,7 +142,7 @@ impl Monitoring {
     /// `NotFound`; `Invalid` at a threshold or at `dismissed`.
     pub async fn change_settings(
         &self,
-        permit: &Permit<act::TendClusters>,
+        permit: &Permit<act::ConfigureClusters>,
         change: impl FnOnce(&mut FindingSettings),
     ) -> Result<FindingSettings, CoreError> {
         let record = self.clusters.record_of(permit.cluster()?).await?;

@@ -2,6 +2,7 @@
 //! audit record.
 
 pub mod approvals;
+mod authorize;
 mod certificate_store;
 mod clusters;
 mod connection;
@@ -9,7 +10,6 @@ mod consistency;
 mod defrag_schedule;
 mod host_tasks;
 mod inventory;
-mod reach;
 mod redaction;
 mod renewal;
 mod start;
@@ -24,10 +24,10 @@ use crate::{
     keys::Keys,
     pki::Pki,
 };
+use authorize::named_cluster;
 use quorate_operations::{Engine, Planner};
-use reach::named_cluster;
 pub(crate) use redaction::redact;
-pub(crate) use start::{By, Go, whatever_the_caller_does};
+pub(crate) use start::{AuthorizedStart, StartedBy, run_detached};
 use std::sync::{Arc, OnceLock};
 
 use crate::{
@@ -38,22 +38,24 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, OperationId, Problem,
-    operation::{Choice, OperationDetail, OperationKind, OperationSummary, OutputLine, Progress, choices},
+    operation::{
+        OperationAction, OperationDetail, OperationKind, OperationSummary, OutputLine, Progress, available_actions,
+    },
     plan::{PlanRequest, PlanView},
 };
 use quorate_operations::{OperationError, Plan, PlanError, runbook};
 use quorate_store::OperationRow;
 
 /// How many operations a list has at most.
-pub const LIST_MAX: u32 = 200;
+pub const MAX_LISTED: u32 = 200;
 /// How many lines of output a page starts with; the rest is asked for by sequence.
-const OUTPUT_MAX: u32 = 5000;
+const MAX_OUTPUT_LINES: u32 = 5000;
 
 impl From<PlanError> for CoreError {
     fn from(error: PlanError) -> Self {
         match error {
             PlanError::Invalid(fields) => Problem::invalid(fields).into(),
-            PlanError::Shape(why) => Problem::field("params", format!("Invalid parameters: {why}")).into(),
+            PlanError::Malformed(reason) => Problem::field("params", format!("Invalid parameters: {reason}")).into(),
             PlanError::Store(error) => error.into(),
         }
     }
@@ -63,7 +65,7 @@ impl From<OperationError> for CoreError {
     fn from(error: OperationError) -> Self {
         match error {
             OperationError::Store(error) => error.into(),
-            OperationError::NotNow(why) => CoreError::conflict(why),
+            OperationError::InvalidState(reason) => CoreError::conflict(reason),
             OperationError::NotFound(id) => CoreError::not_found("operation", id),
             other => CoreError::caused("the operation is in an unexpected state", other),
         }
@@ -73,7 +75,7 @@ impl From<OperationError> for CoreError {
 area! {
     /// Plans, operations and approvals.
     Operations { audit: Audit, auth: Auth, hosts: Hosts, clusters: Clusters, pki: Pki, backups: Backups, keys: Keys }
-    state { engine: OnceLock<Engine>, host_task_pauses: host_tasks::Pauses }
+    state { engine: OnceLock<Engine>, host_task_backoffs: host_tasks::Backoffs }
 }
 
 impl Operations {
@@ -100,7 +102,7 @@ impl Operations {
         kind: &str,
         params: &serde_json::Value,
     ) -> Result<RunPermit, CoreError> {
-        self.auth.permit_class(actor, kind_named(kind)?.traits().class, scope_of(named_cluster(params).as_ref())).await
+        self.auth.permit_class(actor, parse_kind(kind)?.traits().class, scope_of(named_cluster(params).as_ref())).await
     }
 
     /// Looks at the facts and answers the plan. Changes nothing.
@@ -120,7 +122,7 @@ impl Operations {
         params: &serde_json::Value,
     ) -> Result<quorate_domain::operation::OperationParams, CoreError> {
         let cluster = named_cluster(params);
-        let params = kind_named(kind)?.params(params).map_err(|error| PlanError::Shape(error.to_string()))?;
+        let params = parse_kind(kind)?.params(params).map_err(|error| PlanError::Malformed(error.to_string()))?;
         self.keys.check_keys(permit.actor(), &params).await?;
         self.check_references(permit, cluster.as_ref(), params.references()).await?;
         Ok(params)
@@ -137,7 +139,7 @@ impl Operations {
         if plan.class != permit.class() {
             return Err(CoreError::internal("the permit is for another class of operation"));
         }
-        self.check_reach(permit, plan.cluster.as_ref(), &plan.hosts).await?;
+        self.authorize_targets(permit, plan.cluster.as_ref(), &plan.hosts).await?;
         Ok(plan)
     }
 
@@ -156,9 +158,9 @@ impl Operations {
             Some(id) => Some(self.operation_row(&id).await?.seq),
             None => None,
         };
-        let limit = limit.clamp(1, LIST_MAX);
-        let seen = permit.actor().rights.seen();
-        Ok(self.store.operation_summaries(limit, before, cluster.as_ref(), &seen).await?)
+        let limit = limit.clamp(1, MAX_LISTED);
+        let visibility = permit.actor().rights.visible_clusters();
+        Ok(self.store.operation_summaries(limit, before, cluster.as_ref(), &visibility).await?)
     }
 
     /// One operation in full; the choices are those open to the permit's holder, and keys that they do not see are not named.
@@ -171,24 +173,26 @@ impl Operations {
         id: &OperationId,
     ) -> Result<OperationDetail, CoreError> {
         let row = self.operation_for(permit, id).await?;
-        let mut plan: PlanView = stored(&row.view_json)?;
-        let whole = self.store.operation_with_log(id).await?;
-        let (summary, log) = whole.ok_or_else(|| CoreError::not_found("operation", id))?;
+        let mut plan: PlanView = parse_stored_plan(&row.view_json)?;
+        let with_log = self.store.operation_with_log(id).await?;
+        let (summary, log) = with_log.ok_or_else(|| CoreError::not_found("operation", id))?;
         // After the state, so that a finished operation has all its output.
-        let output = self.store.output(id, 0, OUTPUT_MAX).await?;
-        let (class, soaked) = (row.class, summary.soaked);
+        let output = self.store.output(id, 0, MAX_OUTPUT_LINES).await?;
+        let (class, soaked) = (row.class, summary.recheck_passed);
         let progress = Progress::replay(row.step_count as usize, &log).map_err(CoreError::internal)?;
         // Whoever takes it over gets what is left: what is done would stop members that serve.
-        plan.runbook = runbook::left(&row, &progress, &plan.runbook);
+        plan.runbook = runbook::remaining_runbook(&row, &progress, &plan.runbook);
         redact(&permit.actor().rights, &mut plan);
         let skippable: Vec<bool> = plan.steps.iter().map(|s| s.skippable).collect();
-        let choices = choices(&progress, &skippable, plan.point_of_no_return)
+        let choices = available_actions(&progress, &skippable, plan.point_of_no_return)
             .into_iter()
-            .filter(|&choice| permit.actor().rights.allows(choice_action(choice), &scope_of(row.cluster.as_ref())))
+            .filter(|&choice| {
+                permit.actor().rights.allows(required_permission(choice), &scope_of(row.cluster.as_ref()))
+            })
             .collect();
-        let approval = self.store.approval_of(id).await?;
+        let approval = self.store.approval_of_operation(id).await?;
         let steps = progress.steps;
-        Ok(OperationDetail { summary, plan, steps, log, output, choices, class, soaked, approval })
+        Ok(OperationDetail { summary, plan, steps, log, output, choices, class, recheck_passed: soaked, approval })
     }
 
     /// Lines of output after a sequence number.
@@ -202,7 +206,7 @@ impl Operations {
         after: i64,
     ) -> Result<Vec<OutputLine>, CoreError> {
         self.operation_for(permit, id).await?;
-        Ok(self.store.output(id, after, OUTPUT_MAX).await?)
+        Ok(self.store.output(id, after, MAX_OUTPUT_LINES).await?)
     }
 
     /// Proceed, retry, skip, undo, cancel or hand over, by the role in the operation's cluster. While another user has the cluster
@@ -210,23 +214,32 @@ impl Operations {
     ///
     /// # Errors
     /// `Forbidden`, `NotFound`, `Reauthenticate` to proceed and for an undo, `Conflict` when the choice is not open now.
-    pub async fn steer(&self, actor: &Actor, id: &OperationId, choice: Choice) -> Result<OperationSummary, CoreError> {
-        let row = match choice_action(choice) {
-            quorate_domain::Action::SteerOperations => {
-                self.operation_for(&self.auth.permit_operation::<act::SteerOperations>(actor, id).await?, id).await?
+    pub async fn apply_action(
+        &self,
+        actor: &Actor,
+        id: &OperationId,
+        choice: OperationAction,
+    ) -> Result<OperationSummary, CoreError> {
+        let row = match required_permission(choice) {
+            quorate_domain::Action::ControlOperations => {
+                self.operation_for(&self.auth.permit_operation::<act::ControlOperations>(actor, id).await?, id).await?
             }
             _ => {
                 self.operation_for(&self.auth.permit_operation::<act::OverrideOperations>(actor, id).await?, id).await?
             }
         };
-        if matches!(choice, Choice::Undo | Choice::Proceed) {
+        if matches!(choice, OperationAction::Undo | OperationAction::Proceed) {
             self.auth.check_dangerous(actor, &row.title).await?;
         }
-        if let Some(cluster) = row.cluster.as_ref().filter(|_| !matches!(choice, Choice::Cancel | Choice::HandOver)) {
+        if let Some(cluster) = row
+            .cluster
+            .as_ref()
+            .filter(|_| !matches!(choice, OperationAction::Cancel | OperationAction::FinishManually))
+        {
             self.clusters.check_maintenance(cluster, &row.cluster_name, &actor.user).await?;
         }
         let action = format!("operation.{}", choice.as_str().replace('-', "_"));
-        self.steer_by(&row, choice, &actor.label(), AuditDraft::by(actor, &action, &row.title)).await?;
+        self.apply_action_as(&row, choice, &actor.label(), AuditDraft::by(actor, &action, &row.title)).await?;
         self.operation_summary(id).await
     }
 
@@ -234,23 +247,23 @@ impl Operations {
     ///
     /// # Errors
     /// `Conflict` when the choice is not open now.
-    pub(crate) async fn steer_by(
+    pub(crate) async fn apply_action_as(
         &self,
         row: &OperationRow,
-        choice: Choice,
-        who: &str,
+        choice: OperationAction,
+        actor: &str,
         draft: AuditDraft,
     ) -> Result<(), CoreError> {
         let engine = self.engine()?;
         let mut tx = self.store.begin().await?;
-        let (entry, progress) = engine.steer(&mut tx, row, choice, who).await?;
+        let (entry, progress) = engine.apply_action(&mut tx, row, choice, actor).await?;
         draft.detail(row.id.as_str()).write(&mut tx, self.clock.now()).await?;
-        let (engine, steered) = (engine.clone(), row.id.clone());
-        whatever_the_caller_does(async move {
+        let (engine, id) = (engine.clone(), row.id.clone());
+        run_detached(async move {
             tx.commit().await?;
-            engine.told(&steered, &entry, &progress);
-            if progress.state.active() {
-                engine.resume(steered);
+            engine.publish_action(&id, &entry, &progress);
+            if progress.state.is_active() {
+                engine.resume(id);
             }
             Ok(())
         })
@@ -260,7 +273,7 @@ impl Operations {
     /// An operation that the permit reaches.
     async fn operation_for<A: Act>(&self, permit: &Permit<A>, id: &OperationId) -> Result<OperationRow, CoreError> {
         let row = self.operation_row(id).await?;
-        permit.reaches(row.cluster.as_ref(), || CoreError::not_found("operation", id))?;
+        permit.ensure_covers(row.cluster.as_ref(), || CoreError::not_found("operation", id))?;
         Ok(row)
     }
 
@@ -273,18 +286,20 @@ impl Operations {
     }
 }
 
-fn kind_named(name: &str) -> Result<OperationKind, Problem> {
+fn parse_kind(name: &str) -> Result<OperationKind, Problem> {
     OperationKind::parse(name).ok_or_else(|| Problem::field("kind", format!("Unknown operation kind “{name}”")))
 }
 
-fn stored(json: &str) -> Result<PlanView, CoreError> {
+fn parse_stored_plan(json: &str) -> Result<PlanView, CoreError> {
     serde_json::from_str(json).map_err(|e| CoreError::caused("cannot read a stored plan", e))
 }
 
 /// Cancelling and retrying only go on with what an admin accepted; the rest changes its course.
-fn choice_action(choice: Choice) -> quorate_domain::Action {
+fn required_permission(choice: OperationAction) -> quorate_domain::Action {
     match choice {
-        Choice::Cancel | Choice::Retry => quorate_domain::Action::SteerOperations,
-        Choice::Proceed | Choice::Skip | Choice::Undo | Choice::HandOver => quorate_domain::Action::OverrideOperations,
+        OperationAction::Cancel | OperationAction::Retry => quorate_domain::Action::ControlOperations,
+        OperationAction::Proceed | OperationAction::Skip | OperationAction::Undo | OperationAction::FinishManually => {
+            quorate_domain::Action::OverrideOperations
+        }
     }
 }

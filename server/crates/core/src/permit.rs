@@ -4,7 +4,7 @@
 //! object never serves another. Objects of a cluster that the actor cannot see are reported as not found.
 
 use crate::{
-    actor::{Actor, Via},
+    actor::{Actor, AuthMethod},
     error::CoreError,
 };
 use quorate_domain::{
@@ -16,7 +16,7 @@ use quorate_domain::{
 use std::marker::PhantomData;
 
 /// The most prefixes that a refusal names.
-const PREFIXES_NAMED: usize = 5;
+const MAX_LISTED_PREFIXES: usize = 5;
 
 /// A marker type that stands for one action.
 pub trait Act: Send + Sync + 'static {
@@ -53,10 +53,10 @@ acts!(
     ManageHosts,
     RunGuarded,
     RunDangerous,
-    SteerOperations,
+    ControlOperations,
     OverrideOperations,
     ForgetClusters,
-    TendClusters,
+    ConfigureClusters,
     ViewKeys,
     ReadValues,
     WriteKeys,
@@ -84,11 +84,11 @@ impl<A: Act> Permit<A> {
     /// The permit, or the reason for refusing it. `opened` is the scope of the snapshot's cluster if `scope` is an opened snapshot.
     /// Only `Auth::permit` calls this, so that refusals are audited.
     pub(crate) fn issue(actor: &Actor, scope: &Scope, opened: Option<&Scope>) -> Result<Self, String> {
-        let refused = match opened {
-            Some(of) => opened_refusal(actor, A::ACTION, of),
-            None => refusal(actor, A::ACTION, scope),
+        let denial = match opened {
+            Some(cluster_scope) => opened_snapshot_denial(actor, A::ACTION, cluster_scope),
+            None => denial_reason(actor, A::ACTION, scope),
         };
-        refused.map_or_else(|| Ok(Self { actor: actor.clone(), scope: scope.clone(), act: PhantomData }), Err)
+        denial.map_or_else(|| Ok(Self { actor: actor.clone(), scope: scope.clone(), act: PhantomData }), Err)
     }
 
     /// Who holds it.
@@ -117,16 +117,16 @@ impl<A: Act> Permit<A> {
     ///
     /// # Errors
     /// `missing`; `Forbidden` for a permit of another scope that does not reach so far.
-    pub(crate) fn reaches(
+    pub(crate) fn ensure_covers(
         &self,
         cluster: Option<&ClusterId>,
         missing: impl FnOnce() -> CoreError,
     ) -> Result<(), CoreError> {
-        if !self.actor.rights.sees_of(cluster) {
+        if !self.actor.rights.can_see_object_in(cluster) {
             return Err(missing());
         }
-        match refusal(&self.actor, A::ACTION, &scope_of(cluster)) {
-            Some(why) => Err(Problem::new(ProblemKind::Forbidden, why).into()),
+        match denial_reason(&self.actor, A::ACTION, &scope_of(cluster)) {
+            Some(reason) => Err(Problem::new(ProblemKind::Forbidden, reason).into()),
             None => Ok(()),
         }
     }
@@ -159,17 +159,18 @@ impl RunPermit {
     ///
     /// # Errors
     /// `Forbidden`; `NotFound` for a cluster that the holder does not see.
-    pub(crate) fn reaches(&self, scope: &Scope) -> Result<(), CoreError> {
+    pub(crate) fn ensure_covers(&self, scope: &Scope) -> Result<(), CoreError> {
         let (actor, action) = (self.actor(), self.class().action());
-        let Some(why) = refusal(actor, action, scope) else { return Ok(()) };
-        Err(hidden(actor, action, scope).unwrap_or_else(|| Problem::new(ProblemKind::Forbidden, why).into()))
+        let Some(reason) = denial_reason(actor, action, scope) else { return Ok(()) };
+        Err(hidden_cluster_error(actor, action, scope)
+            .unwrap_or_else(|| Problem::new(ProblemKind::Forbidden, reason).into()))
     }
 
     /// The permit that `actor` would get now, who is not the one who asks: where there is none, nobody tried anything and there is
     /// no row.
-    pub(crate) fn of_another(actor: &Actor, class: OperationClass, scope: Scope) -> Option<Self> {
+    pub(crate) fn on_behalf_of(actor: &Actor, class: OperationClass, scope: Scope) -> Option<Self> {
         let action = class.action();
-        if refusal(actor, action, &scope).is_some() {
+        if denial_reason(actor, action, &scope).is_some() {
             return None;
         }
         let actor = actor.clone();
@@ -190,69 +191,71 @@ impl RunPermit {
 
 /// The answer about a cluster that `actor` does not see: what anybody of that role hears about one that is not there. A token that
 /// is for other clusters is told that instead, whether it is there or not.
-pub(crate) fn hidden(actor: &Actor, action: Action, scope: &Scope) -> Option<CoreError> {
+pub(crate) fn hidden_cluster_error(actor: &Actor, action: Action, scope: &Scope) -> Option<CoreError> {
     let (Scope::Cluster(cluster) | Scope::Keys(cluster, _)) = scope else { return None };
-    if actor.rights.is_for_others(cluster) {
+    if actor.rights.token_excludes(cluster) {
         return None;
     }
-    let there = actor.rights.sees(cluster) || !actor.rights.allows(action, &Scope::Global);
-    (!there).then(|| CoreError::not_found("cluster", cluster))
+    let report_forbidden = actor.rights.can_see(cluster) || !actor.rights.allows(action, &Scope::Global);
+    (!report_forbidden).then(|| CoreError::not_found("cluster", cluster))
 }
 
 /// Why `actor` may not do `action` with an opened snapshot of `scope`; none if it may. Who may read snapshots is an admin
 /// there, whom no rules for keys narrow.
-fn opened_refusal(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
+fn opened_snapshot_denial(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
     if !matches!(action, Action::ViewKeys | Action::ReadValues) {
         return Some("An opened snapshot is read-only".to_owned());
     }
     let needed = Action::ReadSnapshots;
     (!actor.rights.allows(needed, scope)).then(|| {
         let role = actor.rights.role_for(scope).unwrap_or(Role::Viewer);
-        format!("The role {role} does not allow browsing snapshots; {} is required", needed.least_role())
+        format!("The role {role} does not allow browsing snapshots; {} is required", needed.min_role())
     })
 }
 
 /// Why `actor` may not; none if it may.
-fn refusal(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
+fn denial_reason(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
     let rights = &actor.rights;
     if !rights.allows(action, scope) {
-        let least = action.least_role();
-        let told = limits_refusal(actor, action, scope).or_else(|| rules_refusal(actor, action, scope));
-        return Some(told.unwrap_or_else(|| match (scope, rights.role_for(scope)) {
+        let min_role = action.min_role();
+        let specific = token_scope_denial(actor, action, scope).or_else(|| key_rule_denial(actor, action, scope));
+        return Some(specific.unwrap_or_else(|| match (scope, rights.role_for(scope)) {
             (Scope::Cluster(cluster) | Scope::Keys(cluster, _), Some(role)) if role != rights.console_role() => {
-                format!("The role {role} in {cluster} does not allow this action; {least} is required")
+                format!("The role {role} in {cluster} does not allow this action; {min_role} is required")
             }
-            _ => format!("The role {} does not allow this action; {least} is required", rights.console_role()),
+            _ => format!("The role {} does not allow this action; {min_role} is required", rights.console_role()),
         }));
     }
     match action {
-        Action::ManageUsers | Action::ManageOwnTokens => account_refusal(actor),
+        Action::ManageUsers | Action::ManageOwnTokens => account_denial(actor),
         _ => None,
     }
 }
 
 /// What a token hears that is for some clusters, about another one or the console; none when that is not why.
-fn limits_refusal(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
-    let (Via::Token { name, .. }, Some(token)) = (&actor.via, actor.rights.token.as_ref()) else { return None };
-    let outside = match scope {
-        Scope::Global => token.limited() && allows(token.role.min(actor.rights.role), action),
-        Scope::Cluster(cluster) | Scope::Keys(cluster, _) => actor.rights.is_for_others(cluster),
+fn token_scope_denial(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
+    let (AuthMethod::Token { name, .. }, Some(token)) = (&actor.auth_method, actor.rights.token.as_ref()) else {
+        return None;
     };
-    let what = if *scope == Scope::Global {
+    let outside = match scope {
+        Scope::Global => token.is_limited() && allows(token.role.min(actor.rights.role), action),
+        Scope::Cluster(cluster) | Scope::Keys(cluster, _) => actor.rights.token_excludes(cluster),
+    };
+    let explanation = if *scope == Scope::Global {
         "this action applies to the entire console"
     } else {
         "this cluster is not one of them"
     };
-    outside.then(|| format!("The token {name} is limited to specific clusters, and {what}"))
+    outside.then(|| format!("The token {name} is limited to specific clusters, and {explanation}"))
 }
 
-pub(crate) fn account_refusal(actor: &Actor) -> Option<String> {
-    match &actor.via {
-        Via::Token { cli: false, name, .. } => Some(format!(
+pub(crate) fn account_denial(actor: &Actor) -> Option<String> {
+    match &actor.auth_method {
+        AuthMethod::Token { cli: false, name, .. } => Some(format!(
             "The token {name} cannot manage users or tokens; use the browser, or a token created with `quorate \
              token create`"
         )),
-        Via::Token { name, .. } if actor.rights.token.as_ref().is_some_and(TokenScope::limited) => {
+        AuthMethod::Token { name, .. } if actor.rights.token.as_ref().is_some_and(TokenScope::is_limited) => {
             Some(format!("The token {name} is limited to specific clusters and cannot manage users or tokens"))
         }
         _ => None,
@@ -260,27 +263,27 @@ pub(crate) fn account_refusal(actor: &Actor) -> Option<String> {
 }
 
 /// What rules for keys allow instead; none when they have no say. The key that was asked for is not repeated.
-fn rules_refusal(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
+fn key_rule_denial(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
     let (Scope::Cluster(cluster) | Scope::Keys(cluster, _)) = scope else { return None };
-    if !keys::about_keys(action) || !actor.rights.sees(cluster) || !actor.rights.ruled_in(cluster) {
+    if !keys::is_key_action(action) || !actor.rights.can_see(cluster) || !actor.rights.has_key_rules_in(cluster) {
         return None;
     }
-    let doing = match action {
+    let verb = match action {
         Action::ReadValues => "read values",
         Action::WriteKeys => "write keys",
         Action::DeleteKeys => "delete keys",
         _ => "list keys",
     };
     let prefixes = actor.rights.prefixes(action, cluster).unwrap_or_default();
-    let mut named: Vec<String> = prefixes.iter().take(PREFIXES_NAMED).map(Key::to_string).collect();
-    match prefixes.len().saturating_sub(named.len()) {
+    let mut listed: Vec<String> = prefixes.iter().take(MAX_LISTED_PREFIXES).map(Key::to_string).collect();
+    match prefixes.len().saturating_sub(listed.len()) {
         0 => {}
-        more => named.push(format!("{more} more prefixes")),
+        more => listed.push(format!("{more} more prefixes")),
     }
-    Some(match named.as_slice() {
-        [] => format!("Key rules do not allow {} to {doing} in this cluster", actor.name),
-        named => {
-            format!("In this cluster, key rules allow {} to {doing} only under {}", actor.name, named.join(", "))
+    Some(match listed.as_slice() {
+        [] => format!("Key rules do not allow {} to {verb} in this cluster", actor.name),
+        listed => {
+            format!("In this cluster, key rules allow {} to {verb} only under {}", actor.name, listed.join(", "))
         }
     })
 }
@@ -288,7 +291,7 @@ fn rules_refusal(actor: &Actor, action: Action, scope: &Scope) -> Option<String>
 /// An action as rows of refusals say it.
 pub(crate) fn action_name(action: Action) -> String {
     match serde_json::to_value(action) {
-        Ok(serde_json::Value::String(word)) => format!("permit.{word}"),
+        Ok(serde_json::Value::String(name)) => format!("permit.{name}"),
         _ => "permit".into(),
     }
 }

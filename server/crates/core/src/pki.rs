@@ -9,7 +9,7 @@ use crate::{
     auth::Auth,
     clusters::Clusters,
     context::area,
-    error::{CoreError, sentence},
+    error::{CoreError, capitalize},
     hosts::Hosts,
     permit::{Permit, act},
 };
@@ -19,13 +19,13 @@ use quorate_domain::{
     names::check_name,
     pki::{CaSlot, ClientCertificate, ClusterPki, ImportCa, MemberCertificate, NewClientCertificate},
 };
-use quorate_etcd::Material;
+use quorate_etcd::RawCredentials;
 use quorate_pki::{Authority, KeyPair, PkiError, bundle, inspect, inspect_each, trusts};
 use quorate_store::{CLUSTER_ACCESS, CertificateName, Tx};
 use secrecy::ExposeSecret;
 
 /// The longest Common Name that RFC 5280 allows.
-const COMMON_NAME_MAX: usize = 64;
+const MAX_COMMON_NAME_CHARS: usize = 64;
 
 area! {
     /// CAs and certificates.
@@ -35,7 +35,7 @@ area! {
 
 impl From<PkiError> for CoreError {
     fn from(error: PkiError) -> Self {
-        Problem::field(error.field, sentence(&error.message)).into()
+        Problem::field(error.field, capitalize(&error.message)).into()
     }
 }
 
@@ -54,7 +54,7 @@ impl Pki {
         if let Some(access) = self.store.cluster(cluster).await?.and_then(|record| record.access)
             && let Some(text) = self.store.secret(&access, CLUSTER_ACCESS).await?
         {
-            let material = Material::read(&text).map_err(CoreError::internal)?;
+            let material = RawCredentials::from_text(&text).map_err(CoreError::internal)?;
             pki.console = inspect(&material.certificate).ok();
             pki.console_trust = bundle([material.ca.as_str()]);
         }
@@ -81,19 +81,20 @@ impl Pki {
         let pki = self.stored(&record.id).await?;
         let slot = match (record.scheme, ca.rotation) {
             (Scheme::Http, true) => {
-                let why = format!("{} does not use TLS. Import the CA without rotation, then enable TLS", record.name);
-                return Err(Problem::field("rotation", why).into());
+                let reason =
+                    format!("{} does not use TLS. Import the CA without rotation, then enable TLS", record.name);
+                return Err(Problem::field("rotation", reason).into());
             }
             (Scheme::Https, true) if pki.current.is_some_and(|current| current.fingerprint == info.fingerprint) => {
                 return Err(Problem::field("certificate", "This CA is already the current CA").into());
             }
             (Scheme::Https, false) if !trusts(&pki.console_trust, &pair.certificate, self.now()) => {
-                let why = format!(
+                let reason = format!(
                     "{} does not trust \"{}\". Import the CA that signed the members' certificates, or import this one \
                      for rotation (\"rotation\": true) and rotate the CA",
                     record.name, info.subject
                 );
-                return Err(Problem::field("certificate", why).into());
+                return Err(Problem::field("certificate", reason).into());
             }
             (_, true) => CaSlot::Next,
             (_, false) => CaSlot::Current,
@@ -114,12 +115,12 @@ impl Pki {
         supplied: MemberCertificate,
     ) -> Result<ClusterPki, CoreError> {
         let (record, audit) = self.authorize(permit, "member_certificate.upload").await?;
-        if !record.members.iter().any(|known| known.name == member) {
-            check_name(member).map_err(|why| Problem::field("member", why))?;
+        if !record.members.iter().any(|existing| existing.name == member) {
+            check_name(member).map_err(|reason| Problem::field("member", reason))?;
         }
         if !uses_tls(&record) {
-            let why = format!("{} does not use TLS. Import a CA, or let the console generate one", record.name);
-            return Err(Problem::field("certificate", why).into());
+            let reason = format!("{} does not use TLS. Import a CA, or let the console generate one", record.name);
+            return Err(Problem::field("certificate", reason).into());
         }
         // The console knows no CA if only the peers use TLS. Planning checks the members' own CA files in any case.
         let trust = self.stored(&record.id).await?.console_trust;
@@ -174,11 +175,11 @@ impl Pki {
         request: NewClientCertificate,
     ) -> Result<ClientCertificate, CoreError> {
         let (record, audit) = self.authorize(permit, "client_certificate.issue").await?;
-        check_name(&request.name).map_err(|why| Problem::field("name", why))?;
+        check_name(&request.name).map_err(|reason| Problem::field("name", reason))?;
         let user = request.user.unwrap_or_default();
-        if user.chars().count() > COMMON_NAME_MAX || user.contains(char::is_control) {
-            let why = format!("Use at most {COMMON_NAME_MAX} characters and no control characters");
-            return Err(Problem::field("user", why).into());
+        if user.chars().count() > MAX_COMMON_NAME_CHARS || user.contains(char::is_control) {
+            let reason = format!("Use at most {MAX_COMMON_NAME_CHARS} characters and no control characters");
+            return Err(Problem::field("user", reason).into());
         }
         let pki = self.stored(&record.id).await?;
         // A rotation makes the console trust the next CA after all members do.
@@ -191,9 +192,9 @@ impl Pki {
         audit.detail(&format!("{}, SHA-256 {}", info.subject, info.fingerprint)).write(&mut tx, self.now()).await?;
         tx.commit().await?;
         // With their chains, because clients that use OpenSSL need a root.
-        let own = pki.current.iter().chain(&pki.next).map(|ca| ca.pem.as_str());
+        let cluster_cas = pki.current.iter().chain(&pki.next).map(|ca| ca.pem.as_str());
         Ok(ClientCertificate {
-            ca: bundle(own.chain([pki.console_trust.as_str()])),
+            ca: bundle(cluster_cas.chain([pki.console_trust.as_str()])),
             certificate: pair.certificate,
             key: pair.key.expose_secret().to_owned(),
             not_after: info.not_after,
@@ -214,7 +215,7 @@ impl Pki {
         action: &str,
     ) -> Result<(ClusterRecord, AuditDraft), CoreError> {
         let record = self.clusters.record_of(permit.cluster()?).await?;
-        self.auth.check_person(permit.actor(), action, &record.name).await?;
+        self.auth.require_reauthentication(permit.actor(), action, &record.name).await?;
         let audit = draft(permit.actor(), action, &record);
         Ok((record, audit))
     }

@@ -26,9 +26,9 @@ pub(crate) fn code() -> String {
 
 /// What is stored of a code: its hash, blind to case, spaces and hyphens.
 pub(crate) fn code_hash(code: &str) -> String {
-    let plain: String =
+    let normalized: String =
         code.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).take(64).collect();
-    sha256_hex(&plain)
+    sha256_hex(&normalized)
 }
 
 /// SHA-256 in hex.
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_survives_being_typed() {
+    fn code_hash_ignores_case_spaces_and_hyphens() {
         let code = code();
         assert_eq!(code.len(), 19);
         assert_eq!(code_hash(&code), code_hash(&format!(" {} ", code.to_uppercase().replace('-', " "))));

@@ -7,7 +7,7 @@ use std::{path::Path, sync::Arc};
 use tempfile::TempDir;
 
 /// A new console, and the directory that has to outlive it.
-pub(crate) async fn a_console() -> (TempDir, Console) {
+pub(crate) async fn test_console() -> (TempDir, Console) {
     // A short name: Unix sockets lie below it.
     let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
     let console = console_in(dir.path()).await;

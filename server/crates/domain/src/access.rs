@@ -17,7 +17,7 @@
 
 mod rights;
 
-pub use rights::{ClusterRole, Rights, RoleIn, Seen, TokenScope};
+pub use rights::{ClusterRole, ClusterVisibility, Rights, RoleAssignment, TokenScope};
 
 use crate::ids::ClusterId;
 use serde::{Deserialize, Serialize};
@@ -91,13 +91,15 @@ pub enum Action {
     /// off.
     RunDangerous,
     /// Cancel a running operation, or retry a paused operation.
-    SteerOperations,
+    #[serde(rename = "steer_operations")]
+    ControlOperations,
     /// Skip a step, roll back an operation, or finish it manually.
     OverrideOperations,
     /// Remove a cluster from the console without changing its hosts.
     ForgetClusters,
     /// Set cluster labels, maintenance windows and thresholds for findings.
-    TendClusters,
+    #[serde(rename = "tend_clusters")]
+    ConfigureClusters,
     /// View key names, key counts and leases.
     ViewKeys,
     /// Read values and their history, and watch changes.
@@ -137,10 +139,10 @@ impl Action {
         Action::ManageHosts,
         Action::RunGuarded,
         Action::RunDangerous,
-        Action::SteerOperations,
+        Action::ControlOperations,
         Action::OverrideOperations,
         Action::ForgetClusters,
-        Action::TendClusters,
+        Action::ConfigureClusters,
         Action::ViewKeys,
         Action::ReadValues,
         Action::WriteKeys,
@@ -157,7 +159,7 @@ impl Action {
     ];
 
     /// The weakest role that may do it.
-    pub fn least_role(self) -> Role {
+    pub fn min_role(self) -> Role {
         match self {
             Action::ViewClusters
             | Action::ViewHosts
@@ -167,8 +169,8 @@ impl Action {
             | Action::ManageOwnTokens => Role::Viewer,
             Action::CheckHosts
             | Action::RunGuarded
-            | Action::SteerOperations
-            | Action::TendClusters
+            | Action::ControlOperations
+            | Action::ConfigureClusters
             | Action::ReadValues
             | Action::WriteKeys
             | Action::DeleteKeys
@@ -203,7 +205,7 @@ pub enum Scope {
 
 /// Whether `role` may do `action` where it is somebody's role, for somebody without rules for keys.
 pub fn allows(role: Role, action: Action) -> bool {
-    role >= action.least_role()
+    role >= action.min_role()
 }
 
 #[cfg(test)]
@@ -211,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stronger_role_may_all_a_weaker_may() {
+    fn stronger_roles_include_all_permissions_of_weaker_roles() {
         for action in Action::ALL {
             let allowed: Vec<bool> = Role::ALL.iter().map(|&r| allows(r, action)).collect();
             assert!(allowed.windows(2).all(|w| w[0] <= w[1]), "{action:?}");
@@ -220,15 +222,15 @@ mod tests {
     }
 
     #[test]
-    fn a_viewer_changes_nothing_but_own_tokens() {
-        let may: Vec<Action> = Action::ALL.into_iter().filter(|&a| allows(Role::Viewer, a)).collect();
-        let seen =
+    fn viewer_can_change_only_own_tokens() {
+        let allowed: Vec<Action> = Action::ALL.into_iter().filter(|&a| allows(Role::Viewer, a)).collect();
+        let view_actions =
             [Action::ViewClusters, Action::ViewHosts, Action::ViewOperations, Action::ViewKeys, Action::ViewSnapshots];
-        assert_eq!(may, [&seen[..], &[Action::ManageOwnTokens]].concat());
+        assert_eq!(allowed, [&view_actions[..], &[Action::ManageOwnTokens]].concat());
     }
 
     #[test]
-    fn roles_parse_from_what_they_print() {
+    fn role_names_round_trip() {
         for role in Role::ALL {
             assert_eq!(role.to_string().parse(), Ok(role));
         }

@@ -2,7 +2,7 @@
 //! said in the plan's checks, and what was given to get in is a sealed secret of which only the id is here.
 
 use crate::{
-    cluster::{Reach, Scheme},
+    cluster::{ConnectionMode, Scheme},
     ids::{HostId, SecretId},
     names,
     problem::FieldError,
@@ -27,7 +27,7 @@ pub struct AdoptParams {
     pub host: Option<HostId>,
     /// Connection mode.
     #[serde(default)]
-    pub reach: Reach,
+    pub reach: ConnectionMode,
     /// ID of the client credentials stored with `POST /credentials`.
     #[serde(default)]
     pub access: Option<SecretId>,
@@ -59,8 +59,9 @@ impl AdoptParams {
 /// # Errors
 /// A sentence for the field.
 pub fn client_urls(endpoints: &str, default_scheme: Scheme) -> Result<Vec<String>, String> {
-    let endpoints = endpoints.split(|c: char| c == ',' || c.is_whitespace()).map(|one| one.trim_matches(['"', '\'']));
-    let endpoints: Vec<&str> = endpoints.filter(|one| !one.is_empty()).collect();
+    let endpoints =
+        endpoints.split(|c: char| c == ',' || c.is_whitespace()).map(|endpoint| endpoint.trim_matches(['"', '\'']));
+    let endpoints: Vec<&str> = endpoints.filter(|endpoint| !endpoint.is_empty()).collect();
     if !(1..=MAX_ENDPOINTS).contains(&endpoints.len()) {
         return Err(format!("Enter 1 to {MAX_ENDPOINTS} endpoints, such as https://db1.example.net:2379"));
     }
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn it_begins_at_an_endpoint_or_at_a_host() {
+    fn adoption_requires_an_endpoint_or_a_host() {
         let fields = |params: &AdoptParams| params.validate().into_iter().map(|e| e.field).collect::<Vec<_>>();
         let params = AdoptParams { name: "orders".into(), ..AdoptParams::default() };
         assert_eq!(fields(&params), ["endpoint"]);

@@ -14,31 +14,31 @@ use crate::{
 use serde::{Deserialize, Serialize};
 
 /// How long a request waits for somebody, in milliseconds: a day.
-pub const WAITS_MILLIS: i64 = 86_400_000;
+pub const REQUEST_TTL_MILLIS: i64 = 86_400_000;
 /// The most characters of a reason.
-const REASON_MAX: usize = 300;
+const MAX_REASON_CHARS: usize = 300;
 /// The most requests that wait in one cluster.
-pub const OPEN_MAX: usize = 50;
+pub const MAX_OPEN_REQUESTS: usize = 50;
 /// The kind of a request to switch the rule off; it is no operation.
-pub const RULE_OFF: &str = "two_person_rule_off";
+pub const RULE_OFF_KIND: &str = "two_person_rule_off";
 
 /// Whether the rule covers the start of an operation: of the dangerous class, with a name to be typed, or one that deletes or replaces
 /// keys.
-pub fn covers(class: OperationClass, typed: bool, deletes: bool) -> bool {
-    class == OperationClass::Dangerous || typed || deletes
+pub fn requires_approval(class: OperationClass, needs_typed_confirmation: bool, deletes_keys: bool) -> bool {
+    class == OperationClass::Dangerous || needs_typed_confirmation || deletes_keys
 }
 
 /// A reason as it is kept: one line, trimmed.
 ///
 /// # Errors
 /// What is wrong with it, for its field.
-pub fn tidy_reason(given: &str) -> Result<String, String> {
-    let reason = given.trim();
+pub fn normalize_reason(input: &str) -> Result<String, String> {
+    let reason = input.trim();
     if reason.is_empty() {
         return Err("Enter a reason. It is shown to the other person and recorded in the audit log".into());
     }
-    if reason.chars().count() > REASON_MAX || reason.chars().any(char::is_control) {
-        return Err(format!("The reason must be one line of at most {REASON_MAX} characters"));
+    if reason.chars().count() > MAX_REASON_CHARS || reason.chars().any(char::is_control) {
+        return Err(format!("The reason must be one line of at most {MAX_REASON_CHARS} characters"));
     }
     Ok(reason.to_owned())
 }
@@ -123,7 +123,7 @@ pub struct ApprovalRequest {
 impl ApprovalRequest {
     /// As it is at `now`: one whose time is over waits for nobody, whether that was noted or not.
     #[must_use]
-    pub fn at(mut self, now: Timestamp) -> Self {
+    pub fn as_of(mut self, now: Timestamp) -> Self {
         if self.state == ApprovalState::Open && now >= self.expires_at {
             self.state = ApprovalState::Expired;
         }
@@ -206,7 +206,8 @@ pub struct TwoPersonRule {
 /// The state of the two-person rule after a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct TwoPersonRuleNow {
+#[cfg_attr(feature = "openapi", schema(as = TwoPersonRuleNow))]
+pub struct TwoPersonRuleStatus {
     /// Whether the rule is enabled.
     pub on: bool,
     /// The request to turn the rule off, which another user must approve.
@@ -218,17 +219,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rule_covers_what_can_destroy_and_nothing_else() {
+    fn two_person_rule_covers_only_destructive_operations() {
         use OperationClass::{Dangerous, Guarded};
-        assert!(covers(Dangerous, false, false) && covers(Guarded, true, false) && covers(Guarded, false, true));
-        assert!(!covers(Guarded, false, false), "moving a leader needs nobody else");
+        assert!(
+            requires_approval(Dangerous, false, false)
+                && requires_approval(Guarded, true, false)
+                && requires_approval(Guarded, false, true)
+        );
+        assert!(!requires_approval(Guarded, false, false), "moving a leader needs nobody else");
     }
 
     #[test]
-    fn a_reason_is_one_bounded_line() {
-        assert_eq!(tidy_reason("  disk is dying "), Ok("disk is dying".into()));
-        assert!(tidy_reason(" ").is_err_and(|why| why.contains("Enter a reason")));
-        assert!(tidy_reason("a\nb").is_err() && tidy_reason(&"x".repeat(301)).is_err());
-        assert!(tidy_reason(&"ö".repeat(300)).is_ok(), "characters, not bytes");
+    fn reason_must_be_one_line_of_limited_length() {
+        assert_eq!(normalize_reason("  disk is dying "), Ok("disk is dying".into()));
+        assert!(normalize_reason(" ").is_err_and(|error| error.contains("Enter a reason")));
+        assert!(normalize_reason("a\nb").is_err() && normalize_reason(&"x".repeat(301)).is_err());
+        assert!(normalize_reason(&"ö".repeat(300)).is_ok(), "characters, not bytes");
     }
 }

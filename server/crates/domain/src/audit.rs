@@ -84,17 +84,17 @@ pub struct AuditFilter {
 
 impl AuditFilter {
     /// What it asks for, in words; empty when it asks for everything.
-    pub fn words(&self) -> String {
-        let said = |name: &str, text: &str| (!text.is_empty()).then(|| format!("{name} {text}"));
-        let moment = |name: &str, at: Option<Timestamp>| at.map(|at| format!("{name} {}", at.to_utc_text()));
+    pub fn describe(&self) -> String {
+        let text_condition = |name: &str, text: &str| (!text.is_empty()).then(|| format!("{name} {text}"));
+        let time_condition = |name: &str, at: Option<Timestamp>| at.map(|at| format!("{name} {}", at.to_utc_text()));
         [
-            said("actor", &self.actor),
-            said("action", &self.action),
-            said("object", &self.object),
-            self.outcome.and_then(|outcome| said("outcome", outcome.as_str())),
-            moment("from", self.from),
-            moment("until", self.until),
-            said("text", &self.text),
+            text_condition("actor", &self.actor),
+            text_condition("action", &self.action),
+            text_condition("object", &self.object),
+            self.outcome.and_then(|outcome| text_condition("outcome", outcome.as_str())),
+            time_condition("from", self.from),
+            time_condition("until", self.until),
+            text_condition("text", &self.text),
         ]
         .into_iter()
         .flatten()
@@ -145,7 +145,8 @@ pub struct AuditShipping {
 pub enum AuditFinding {
     /// Intact: every entry matches the previous entry, and none is missing.
     #[default]
-    Whole,
+    #[serde(rename = "whole")]
+    Intact,
     /// An entry or its hash was modified.
     Altered,
     /// Entries were deleted.
@@ -176,8 +177,8 @@ pub struct AuditVerdict {
 
 impl AuditVerdict {
     /// Whether nothing is wrong.
-    pub fn is_whole(&self) -> bool {
-        self.finding == AuditFinding::Whole
+    pub fn is_intact(&self) -> bool {
+        self.finding == AuditFinding::Intact
     }
 }
 
@@ -186,19 +187,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filter_says_what_it_asks_for() {
-        assert_eq!(AuditFilter::default().words(), "");
+    fn filter_describes_its_conditions() {
+        assert_eq!(AuditFilter::default().describe(), "");
         let filter = AuditFilter {
             actor: "anna".into(),
             outcome: Some(AuditOutcome::Denied),
             from: Some(Timestamp(0)),
             ..AuditFilter::default()
         };
-        assert_eq!(filter.words(), "actor anna, outcome denied, from 1970-01-01 00:00:00 UTC");
+        assert_eq!(filter.describe(), "actor anna, outcome denied, from 1970-01-01 00:00:00 UTC");
     }
 
     #[test]
-    fn outcomes_are_written_as_they_are_read() {
+    fn outcome_names_match_their_json_form() {
         for outcome in AuditOutcome::ALL {
             assert_eq!(serde_json::to_value(outcome).expect("json"), outcome.as_str());
         }

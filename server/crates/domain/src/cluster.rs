@@ -13,15 +13,15 @@ pub use alarm::{Alarm, CORRUPT, NOSPACE, alarms};
 pub use capabilities::{Capability, capabilities, capability, capability_checks};
 pub use client_url::{client_url, is_local_url};
 pub use health::{Health, HealthLevel, HealthReason};
-pub use layout::{GUIDES_UNIT, Layout};
+pub use layout::{DEFAULT_UNIT, Layout};
 
 use crate::{
-    fleet::{ClusterNotes, Phase},
+    fleet::{ClusterNotes, MaintenancePhase},
     ids::{ClusterId, HostId, MemberId, OperationId, SecretId},
-    quorum::{Roster, Standing, Tolerance},
+    json_u64::JsonU64,
+    quorum::{MemberState, Roster, Tolerance},
     time::Timestamp,
     version::Version,
-    wide::Wide,
 };
 use serde::{Deserialize, Serialize};
 
@@ -51,7 +51,8 @@ impl Scheme {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum Reach {
+#[cfg_attr(feature = "openapi", schema(as = Reach))]
+pub enum ConnectionMode {
     /// Directly to each member's client URL.
     #[default]
     Direct,
@@ -71,7 +72,7 @@ pub enum MemberRole {
 }
 
 /// The reason of a member that was not asked yet, since the console looks.
-pub const NOT_ASKED: &str = "not polled yet";
+pub const NOT_POLLED: &str = "not polled yet";
 
 /// Whether a member responds to polls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,19 +124,19 @@ pub struct MemberStatus {
     /// Server version as text, because a member can run a version that the console cannot parse.
     pub version: String,
     /// Database file size in bytes.
-    pub db_size: Wide,
+    pub db_size: JsonU64,
     /// Database bytes in use.
-    pub db_size_in_use: Wide,
+    pub db_size_in_use: JsonU64,
     /// The leader that this member follows; null if it has no leader.
     pub leader: Option<MemberId>,
     /// Raft term.
-    pub raft_term: Wide,
+    pub raft_term: JsonU64,
     /// Raft index.
-    pub raft_index: Wide,
+    pub raft_index: JsonU64,
     /// Applied index.
-    pub raft_applied: Wide,
+    pub raft_applied: JsonU64,
     /// Store revision at the time of the response.
-    pub revision: Wide,
+    pub revision: JsonU64,
     /// `Status.errors` as etcd reports them: alarms and "etcdserver: no leader".
     pub errors: Vec<String>,
     /// Response latency in microseconds.
@@ -188,12 +189,12 @@ impl MemberView {
     }
 
     /// Whether it was asked and did not answer.
-    pub fn silent(&self) -> bool {
-        matches!(&self.reachability, Reachability::Unreachable { reason, .. } if reason != NOT_ASKED)
+    pub fn poll_failed(&self) -> bool {
+        matches!(&self.reachability, Reachability::Unreachable { reason, .. } if reason != NOT_POLLED)
     }
 
     /// Whether it answers and knows a leader: an isolated member still answers, but its vote is not to be had.
-    pub fn healthy(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         self.reachability == Reachability::Answering && self.status.as_ref().is_some_and(|s| s.leader.is_some())
     }
 }
@@ -207,13 +208,13 @@ pub struct ClusterView {
     /// Cluster name in the console.
     pub name: String,
     /// Sequence number since the console started. A gap means that views were skipped; views are never reordered.
-    pub seq: Wide,
+    pub seq: JsonU64,
     /// When the state was collected.
     pub taken_at: Timestamp,
     /// http or https.
     pub scheme: Scheme,
     /// Connection mode.
-    pub reach: Reach,
+    pub reach: ConnectionMode,
     /// etcd's cluster ID in hex, if known.
     pub cluster_id_hex: Option<String>,
     /// All configured members, sorted by name.
@@ -225,7 +226,7 @@ pub struct ClusterView {
     /// etcd alarms (`NOSPACE`, `CORRUPT`), each with the member's name.
     pub alarms: Vec<String>,
     /// Backend quota in bytes as installed, if known.
-    pub quota: Option<Wide>,
+    pub quota: Option<JsonU64>,
     /// When the loss of quorum was first observed; null if none was observed or quorum has been restored.
     pub no_quorum_since: Option<Timestamp>,
     /// The unfinished operation on this cluster, if any.
@@ -243,35 +244,35 @@ pub struct ClusterView {
 
 impl ClusterView {
     /// Whether its alarms are silenced: somebody works on it and said so. They are shown all the same.
-    pub fn silenced(&self, now: Timestamp) -> bool {
-        self.notes.maintenance.as_ref().is_some_and(|maintenance| maintenance.phase(now) == Phase::Active)
+    pub fn is_silenced(&self, now: Timestamp) -> bool {
+        self.notes.maintenance.as_ref().is_some_and(|maintenance| maintenance.phase(now) == MaintenancePhase::Active)
     }
 
     /// The same for what [`Self::health`] says: nobody's work is a reason to be quiet about a host that is not fenced.
-    pub fn health_silenced(&self, now: Timestamp) -> bool {
-        self.silenced(now) && self.unfenced.is_empty()
+    pub fn is_health_silenced(&self, now: Timestamp) -> bool {
+        self.is_silenced(now) && self.unfenced.is_empty()
     }
 
     /// The members as the rules of `quorum` see them.
     pub fn roster(&self) -> Roster {
-        let standing = |m: &MemberView| Standing {
+        let member_state = |m: &MemberView| MemberState {
             id: m.id,
             name: m.name.clone(),
             role: m.role,
-            healthy: m.healthy() && m.status.as_ref().is_some_and(|s| s.leader == self.leader),
+            healthy: m.is_healthy() && m.status.as_ref().is_some_and(|s| s.leader == self.leader),
         };
-        let old = |m: &MemberView| m.status.as_ref().and_then(|s| s.version.parse::<Version>().ok());
+        let version = |m: &MemberView| m.status.as_ref().and_then(|s| s.version.parse::<Version>().ok());
         Roster {
-            members: self.members.iter().map(standing).collect(),
+            members: self.members.iter().map(member_state).collect(),
             leader: self.leader,
-            adds_need_all: self.members.iter().filter_map(old).any(Version::adds_need_all_voters),
+            add_requires_all_voters: self.members.iter().filter_map(version).any(Version::add_requires_all_voters),
         }
     }
 
     /// Whether anything is known of it: somebody answered since the console looks, or all were waited for in vain.
-    pub fn known(&self) -> bool {
-        let waited_in_vain = !self.members.is_empty() && self.members.iter().all(MemberView::silent);
-        waited_in_vain || self.members.iter().any(|m| m.last_seen.is_some())
+    pub fn is_polled(&self) -> bool {
+        let all_failed = !self.members.is_empty() && self.members.iter().all(MemberView::poll_failed);
+        all_failed || self.members.iter().any(|m| m.last_seen.is_some())
     }
 
     /// The leader's view.
@@ -282,8 +283,9 @@ impl ClusterView {
     /// Raft entries `member` is behind the leader; none when either is silent.
     pub fn lag(&self, member: &MemberView) -> Option<u64> {
         let leader = self.leader_member()?.status.as_ref()?;
-        let own = member.status.as_ref()?;
-        (member.reachability == Reachability::Answering).then(|| leader.raft_index.0.saturating_sub(own.raft_applied.0))
+        let status = member.status.as_ref()?;
+        (member.reachability == Reachability::Answering)
+            .then(|| leader.raft_index.0.saturating_sub(status.raft_applied.0))
     }
 }
 
@@ -345,13 +347,13 @@ pub struct ClusterRecord {
     /// http or https.
     pub scheme: Scheme,
     /// Connection mode.
-    pub reach: Reach,
+    pub reach: ConnectionMode,
     /// etcd version at the time of installation or adoption.
     pub version: Version,
     /// `initial-cluster-token`; empty if it is unknown for an adopted cluster.
     pub token: String,
     /// Backend quota in bytes; 0 if unknown.
-    pub quota: Wide,
+    pub quota: JsonU64,
     /// The members in the console's inventory.
     pub members: Vec<ClusterMemberRecord>,
     /// When the cluster was added to the console.
@@ -389,8 +391,8 @@ impl ClusterMemberRecord {
     ///
     /// # Errors
     /// Why not, in words.
-    pub fn can_rest(&self) -> Result<(), String> {
-        self.layout.steerable()?;
+    pub fn check_can_retire(&self) -> Result<(), String> {
+        self.layout.check_controllable()?;
         if self.data_dir.is_empty() { Err("its data directory is unknown".into()) } else { Ok(()) }
     }
 }

@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A file on a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct SeenFile {
+#[cfg_attr(feature = "openapi", schema(as = SeenFile))]
+pub struct ObservedFile {
     /// Path.
     pub path: String,
     /// `owner:group mode`; empty if it could not be read.
@@ -29,7 +30,8 @@ pub struct SeenFile {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Drift {
     /// A setting name, or `unit`, `drop-in`, `owner`, `enabled` or `version`.
-    pub what: String,
+    #[serde(rename = "what")]
+    pub subject: String,
     /// The actual value; empty if absent.
     pub found: String,
     /// The expected value.
@@ -52,11 +54,13 @@ pub struct MemberConfig {
     pub problem: String,
     /// Why the console cannot manage this member's service or files; empty if it can manage both.
     #[serde(default)]
-    pub not_here: String,
+    #[serde(rename = "not_here")]
+    pub unmanaged_reason: String,
     /// The configuration file or environment files, the unit and its drop-ins. The values of private variables are hidden.
-    pub files: Vec<SeenFile>,
+    pub files: Vec<ObservedFile>,
     /// Settings in the unit that etcd ignores because it is started with `--config-file`.
-    pub dead: Vec<String>,
+    #[serde(rename = "dead")]
+    pub ignored_settings: Vec<String>,
     /// Differences from the expected configuration; empty if there are none.
     pub drift: Vec<Drift>,
 }
@@ -66,7 +70,7 @@ pub type Settings = BTreeMap<String, String>;
 
 /// Whether members can have different values for a setting. That includes paths, such as certificates that are named after their
 /// host, and the bootstrap method, which differs for a member that joined later.
-fn is_own(name: &str) -> bool {
+fn is_member_specific(name: &str) -> bool {
     ["name", "initial-cluster", "initial-cluster-state"].contains(&name)
         || name.starts_with("discovery")
         || ["-urls", "-dir", "-file"].iter().any(|suffix| name.ends_with(suffix))
@@ -74,7 +78,7 @@ fn is_own(name: &str) -> bool {
 
 /// What a member's own settings have to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Own {
+pub struct ExpectedIdentity {
     /// Name.
     pub name: String,
     /// Peer URL.
@@ -86,53 +90,53 @@ pub struct Own {
 }
 
 /// The value that a majority of `members` have, for each setting that they are expected to share.
-pub fn shared(members: &[&Settings]) -> Settings {
+pub fn majority_settings(members: &[&Settings]) -> Settings {
     let has_majority = |name: &String, value: &String| {
         2 * members.iter().filter(|member| member.get(name) == Some(value)).count() > members.len()
     };
     let all = members.iter().flat_map(|member| member.iter());
-    let common = all.filter(|(name, value)| !is_own(name) && has_majority(name, value));
+    let common = all.filter(|(name, value)| !is_member_specific(name) && has_majority(name, value));
     common.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
 /// The differences between a member's settings and the expected ones.
-pub fn differences(settings: &Settings, own: &Own, shared: &Settings) -> Vec<Drift> {
-    let mut found = Vec::new();
-    let mut expect = |key: &str, expected: &str, same: &dyn Fn(&str) -> bool| {
+pub fn differences(settings: &Settings, identity: &ExpectedIdentity, shared: &Settings) -> Vec<Drift> {
+    let mut drift = Vec::new();
+    let mut expect = |key: &str, expected: &str, matches: &dyn Fn(&str) -> bool| {
         let value = settings.get(key).map_or("", String::as_str);
         // The result of a shell's command substitution is not known.
-        if !same(value) && !value.contains("$(") {
-            found.push(Drift {
-                what: key.to_owned(),
+        if !matches(value) && !value.contains("$(") {
+            drift.push(Drift {
+                subject: key.to_owned(),
                 found: value.to_owned(),
                 expected: expected.to_owned(),
                 repairable: true,
             });
         }
     };
-    let listed = |text: &str| text.split(',').map(|part| part.trim().to_owned()).collect::<BTreeSet<String>>();
-    expect("name", &own.name, &|value| value == own.name);
-    if let Some(peers) = &own.initial_cluster {
-        expect("initial-cluster", peers, &|value| listed(value) == listed(peers));
+    let split_list = |text: &str| text.split(',').map(|part| part.trim().to_owned()).collect::<BTreeSet<String>>();
+    expect("name", &identity.name, &|value| value == identity.name);
+    if let Some(peers) = &identity.initial_cluster {
+        expect("initial-cluster", peers, &|value| split_list(value) == split_list(peers));
     }
     expect("initial-cluster-state", "existing", &|value| value == "existing");
-    expect("initial-advertise-peer-urls", &own.peer_url, &|value| listed(value).contains(&own.peer_url));
-    expect("advertise-client-urls", &own.client_url, &|value| listed(value).contains(&own.client_url));
-    for (key, wanted) in shared {
-        expect(key, wanted, &|value| value == wanted);
+    expect("initial-advertise-peer-urls", &identity.peer_url, &|value| split_list(value).contains(&identity.peer_url));
+    expect("advertise-client-urls", &identity.client_url, &|value| split_list(value).contains(&identity.client_url));
+    for (key, majority_value) in shared {
+        expect(key, majority_value, &|value| value == majority_value);
     }
-    for (key, value) in settings.iter().filter(|(key, _)| !is_own(key) && !shared.contains_key(*key)) {
+    for (key, value) in settings.iter().filter(|(key, _)| !is_member_specific(key) && !shared.contains_key(*key)) {
         // Most members do without it: a person decides which of them is right.
-        found.push(Drift { what: key.clone(), found: value.clone(), expected: String::new(), repairable: false });
+        drift.push(Drift { subject: key.clone(), found: value.clone(), expected: String::new(), repairable: false });
     }
-    found
+    drift
 }
 
 /// The difference of versions, if there is one.
-pub fn version_drift(found: Option<Version>, expected: Version) -> Option<Drift> {
-    (found != Some(expected)).then(|| Drift {
-        what: "version".into(),
-        found: found.map_or_else(String::new, |v| v.to_string()),
+pub fn version_drift(installed: Option<Version>, expected: Version) -> Option<Drift> {
+    (installed != Some(expected)).then(|| Drift {
+        subject: "version".into(),
+        found: installed.map_or_else(String::new, |v| v.to_string()),
         expected: expected.to_string(),
         repairable: false,
     })
@@ -142,8 +146,8 @@ pub fn version_drift(found: Option<Version>, expected: Version) -> Option<Drift>
 mod tests {
     use super::*;
 
-    fn own() -> Own {
-        Own {
+    fn identity() -> ExpectedIdentity {
+        ExpectedIdentity {
             name: "lab1".into(),
             peer_url: "http://10.0.0.1:2380".into(),
             client_url: "http://10.0.0.1:2379".into(),
@@ -151,8 +155,8 @@ mod tests {
         }
     }
 
-    fn settings(more: &[(&str, &str)]) -> Settings {
-        let usual = [
+    fn settings(overrides: &[(&str, &str)]) -> Settings {
+        let defaults = [
             ("name", "lab1"),
             ("initial-cluster-state", "existing"),
             ("initial-cluster", "lab2=http://10.0.0.2:2380,lab1=http://10.0.0.1:2380"),
@@ -160,32 +164,33 @@ mod tests {
             ("advertise-client-urls", "http://10.0.0.1:2379"),
             ("quota-backend-bytes", "5"),
         ];
-        usual.iter().chain(more).map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        defaults.iter().chain(overrides).map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
 
     #[test]
-    fn what_most_have_is_expected_and_the_order_of_peers_is_nothing() {
+    fn drift_expects_majority_values_and_ignores_peer_order() {
         let (a, b) = (settings(&[]), settings(&[("quota-backend-bytes", "1"), ("log-level", "debug")]));
-        let shared = shared(&[&a, &a, &b]);
-        assert_eq!(differences(&a, &own(), &shared), []);
-        let drift = differences(&b, &own(), &shared);
-        let whats: Vec<(&str, bool)> = drift.iter().map(|d| (d.what.as_str(), d.repairable)).collect();
-        assert_eq!(whats, [("quota-backend-bytes", true), ("log-level", false)]);
+        let shared = majority_settings(&[&a, &a, &b]);
+        assert_eq!(differences(&a, &identity(), &shared), []);
+        let drift = differences(&b, &identity(), &shared);
+        let subjects: Vec<(&str, bool)> = drift.iter().map(|d| (d.subject.as_str(), d.repairable)).collect();
+        assert_eq!(subjects, [("quota-backend-bytes", true), ("log-level", false)]);
     }
 
     #[test]
-    fn a_member_that_expects_others_or_would_bootstrap_is_found() {
+    fn drift_detects_stale_initial_cluster_and_bootstrap_state() {
         let old = settings(&[("initial-cluster-state", "new"), ("initial-cluster", "lab1=http://10.0.0.1:2380")]);
-        let whats: Vec<String> = differences(&old, &own(), &BTreeMap::new()).into_iter().map(|d| d.what).collect();
-        assert_eq!(whats, ["initial-cluster", "initial-cluster-state", "quota-backend-bytes"]);
+        let subjects: Vec<String> =
+            differences(&old, &identity(), &BTreeMap::new()).into_iter().map(|d| d.subject).collect();
+        assert_eq!(subjects, ["initial-cluster", "initial-cluster-state", "quota-backend-bytes"]);
     }
 
     #[test]
     fn paths_and_the_bootstrap_method_can_differ() {
         let first = settings(&[("discovery-srv", "example.net"), ("cert-file", "/etc/ssl/lab1.pem")]);
         let later = settings(&[("cert-file", "/etc/ssl/lab3.pem"), ("wal-dir", "/wal")]);
-        let shared = shared(&[&first, &first, &later]);
-        assert_eq!(differences(&later, &own(), &shared), []);
-        assert_eq!(differences(&first, &own(), &shared), []);
+        let shared = majority_settings(&[&first, &first, &later]);
+        assert_eq!(differences(&later, &identity(), &shared), []);
+        assert_eq!(differences(&first, &identity(), &shared), []);
     }
 }

@@ -1,6 +1,6 @@
 //! Configuration that connects a client to a cluster.
 
-use crate::shell::word;
+use crate::shell::quote;
 use std::fmt::Write as _;
 
 /// File name of the CA certificate.
@@ -27,7 +27,7 @@ impl Connection<'_> {
         let mut settings = vec![("ENDPOINTS", self.endpoints.join(","))];
         settings.extend(self.files(["CACERT", "CERT", "KEY"]));
         settings.extend(self.login(["USER", "PASSWORD"]));
-        settings.iter().map(|(name, value)| format!("export ETCDCTL_{name}={}\n", word(value))).collect()
+        settings.iter().map(|(name, value)| format!("export ETCDCTL_{name}={}\n", quote(value))).collect()
     }
 
     /// The `etcd3` section of Patroni's YAML configuration.
@@ -50,7 +50,7 @@ impl Connection<'_> {
     pub fn kube_apiserver(&self) -> String {
         let mut flags = vec![("servers", self.endpoints.join(","))];
         flags.extend(self.files(["cafile", "certfile", "keyfile"]));
-        let flags: Vec<String> = flags.iter().map(|(name, value)| format!("--etcd-{name}={}", word(value))).collect();
+        let flags: Vec<String> = flags.iter().map(|(name, value)| format!("--etcd-{name}={}", quote(value))).collect();
         flags.join(" \\\n") + "\n"
     }
 

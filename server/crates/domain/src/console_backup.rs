@@ -3,10 +3,10 @@
 
 use crate::{
     ids::{ConsoleBackupId, VaultId},
+    json_u64::JsonU64,
     problem::FieldError,
     snapshots::SnapshotState,
     time::Timestamp,
-    wide::Wide,
 };
 use serde::{Deserialize, Serialize};
 
@@ -28,15 +28,15 @@ pub struct NewConsoleSchedule {
 }
 
 /// The most copies that are kept.
-pub const KEEP_MAX: u32 = 1000;
+pub const MAX_KEPT_BACKUPS: u32 = 1000;
 
 impl NewConsoleSchedule {
     /// What is wrong with it besides its cron line and its time zone, field by field.
     pub fn validate(&self) -> Vec<FieldError> {
-        if (1..=KEEP_MAX).contains(&self.keep) {
+        if (1..=MAX_KEPT_BACKUPS).contains(&self.keep) {
             return Vec::new();
         }
-        vec![FieldError { field: "keep".into(), message: format!("Keep 1 to {KEEP_MAX} backups") }]
+        vec![FieldError { field: "keep".into(), message: format!("Keep 1 to {MAX_KEPT_BACKUPS} backups") }]
     }
 }
 
@@ -45,7 +45,8 @@ impl NewConsoleSchedule {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConsoleSchedule {
     /// Schedule settings.
-    pub given: NewConsoleSchedule,
+    #[serde(rename = "given")]
+    pub settings: NewConsoleSchedule,
     /// Time of the next run; null if disabled.
     pub next_at: Option<Timestamp>,
     /// Start time of the last run.
@@ -69,7 +70,7 @@ pub struct ConsoleBackup {
     /// Who requested the backup.
     pub actor: String,
     /// File size in bytes.
-    pub bytes: Wide,
+    pub bytes: JsonU64,
     /// Hex SHA-256 of the file before encryption; empty until the backup succeeds.
     pub sha256: String,
     /// Whether the stored file is encrypted.
@@ -108,31 +109,36 @@ const GRACE_MILLIS: u64 = 3_600_000;
 
 impl ConsoleBackupHealth {
     /// By the schedule, the newest good copy, and the newest one that ended whatever became of it.
-    pub fn of(
+    pub fn new(
         schedule: Option<&ConsoleSchedule>,
-        good: Option<&ConsoleBackup>,
-        newest: Option<&ConsoleBackup>,
+        last_successful: Option<&ConsoleBackup>,
+        last_attempt: Option<&ConsoleBackup>,
     ) -> Self {
-        let on = schedule.filter(|schedule| schedule.given.enabled);
+        let enabled_schedule = schedule.filter(|schedule| schedule.settings.enabled);
         Self {
-            last_good: good.map(|backup| backup.at),
-            due: on.map(|on| [on.last_at, on.next_at].into_iter().flatten().collect()).unwrap_or_default(),
-            problem: newest.map(|backup| backup.problem.clone()).unwrap_or_default(),
-            scheduled: on.is_some(),
+            last_good: last_successful.map(|backup| backup.at),
+            due: enabled_schedule
+                .map(|enabled_schedule| {
+                    [enabled_schedule.last_at, enabled_schedule.next_at].into_iter().flatten().collect()
+                })
+                .unwrap_or_default(),
+            problem: last_attempt.map(|backup| backup.problem.clone()).unwrap_or_default(),
+            scheduled: enabled_schedule.is_some(),
         }
     }
 
     /// Since when there should be a newer one; none if nothing is overdue at `now`.
     pub fn overdue_since(&self, now: Timestamp) -> Option<Timestamp> {
         let missed = self.due.iter().filter(|due| now.since(**due) > GRACE_MILLIS);
-        missed.filter(|due| self.last_good.is_none_or(|good| good < **due)).min().copied()
+        missed.filter(|due| self.last_good.is_none_or(|last_success| last_success < **due)).min().copied()
     }
 }
 
 /// The restore of the console's database from a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Restored {
+#[cfg_attr(feature = "openapi", schema(as = Restored))]
+pub struct ConsoleRestore {
     /// Time of the restore.
     pub at: Timestamp,
     /// Time of the backup.
@@ -150,7 +156,7 @@ pub struct ConsoleBackups {
     /// Recent backups, newest first.
     pub backups: Vec<ConsoleBackup>,
     /// The backup that this database was restored from, if any.
-    pub restored: Option<Restored>,
+    pub restored: Option<ConsoleRestore>,
 }
 
 #[cfg(test)]
@@ -160,17 +166,17 @@ mod tests {
     const HOUR: i64 = 3_600_000;
 
     fn schedule(last_at: Option<i64>, next_at: i64, enabled: bool) -> ConsoleSchedule {
-        let given = NewConsoleSchedule {
+        let settings = NewConsoleSchedule {
             vault: VaultId::from_random([1; 10]),
             cron: "0 3 * * *".into(),
             time_zone: "UTC".into(),
             keep: 7,
             enabled,
         };
-        ConsoleSchedule { given, next_at: Some(Timestamp(next_at)), last_at: last_at.map(Timestamp) }
+        ConsoleSchedule { settings, next_at: Some(Timestamp(next_at)), last_at: last_at.map(Timestamp) }
     }
 
-    fn copy(at: i64, problem: &str) -> ConsoleBackup {
+    fn backup(at: i64, problem: &str) -> ConsoleBackup {
         ConsoleBackup {
             id: ConsoleBackupId::from_random([2; 10]),
             vault: None,
@@ -178,7 +184,7 @@ mod tests {
             state: if problem.is_empty() { SnapshotState::Good } else { SnapshotState::Failed },
             at: Timestamp(at),
             actor: "console".into(),
-            bytes: Wide(1),
+            bytes: JsonU64(1),
             sha256: String::new(),
             encrypted: false,
             problem: problem.into(),
@@ -186,32 +192,36 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_failed_is_overdue_after_an_hour_and_until_a_good_one_is_there() {
-        let (daily, old) = (schedule(Some(27 * HOUR), 51 * HOUR, true), copy(3 * HOUR, ""));
-        let health = ConsoleBackupHealth::of(Some(&daily), Some(&old), Some(&copy(27 * HOUR, "the disk is full")));
+    fn failed_backup_is_overdue_after_an_hour_until_one_succeeds() {
+        let (daily, old) = (schedule(Some(27 * HOUR), 51 * HOUR, true), backup(3 * HOUR, ""));
+        let health = ConsoleBackupHealth::new(Some(&daily), Some(&old), Some(&backup(27 * HOUR, "the disk is full")));
         assert_eq!(health.overdue_since(Timestamp(28 * HOUR)), None);
         assert_eq!(health.overdue_since(Timestamp(28 * HOUR + 1)), Some(Timestamp(27 * HOUR)));
         assert_eq!(health.problem, "the disk is full");
-        let by_hand = copy(30 * HOUR, "");
-        let well = ConsoleBackupHealth::of(Some(&daily), Some(&by_hand), Some(&by_hand));
-        assert_eq!((well.overdue_since(Timestamp(40 * HOUR)), well.problem.as_str()), (None, ""));
-        assert_eq!(well.overdue_since(Timestamp(53 * HOUR)), Some(Timestamp(51 * HOUR)), "the next one never began");
+        let manual = backup(30 * HOUR, "");
+        let recovered = ConsoleBackupHealth::new(Some(&daily), Some(&manual), Some(&manual));
+        assert_eq!((recovered.overdue_since(Timestamp(40 * HOUR)), recovered.problem.as_str()), (None, ""));
+        assert_eq!(
+            recovered.overdue_since(Timestamp(53 * HOUR)),
+            Some(Timestamp(51 * HOUR)),
+            "the next one never began"
+        );
     }
 
     #[test]
-    fn without_a_schedule_that_is_on_nothing_is_overdue_and_that_is_said() {
-        let off = schedule(Some(27 * HOUR), 51 * HOUR, false);
-        for schedule in [None, Some(&off)] {
-            let health = ConsoleBackupHealth::of(schedule, None, None);
+    fn backup_is_never_overdue_without_an_enabled_schedule() {
+        let disabled = schedule(Some(27 * HOUR), 51 * HOUR, false);
+        for schedule in [None, Some(&disabled)] {
+            let health = ConsoleBackupHealth::new(schedule, None, None);
             assert_eq!((health.overdue_since(Timestamp(900 * HOUR)), health.scheduled), (None, false));
         }
     }
 
     #[test]
-    fn none_and_too_many_are_refused() {
-        let keeping = |keep| NewConsoleSchedule { keep, ..schedule(None, 0, true).given };
-        assert_eq!(keeping(0).validate()[0].field, "keep");
-        assert_eq!(keeping(KEEP_MAX + 1).validate().len(), 1);
-        assert_eq!(keeping(1).validate(), []);
+    fn rejects_a_retention_count_out_of_range() {
+        let with_keep = |keep| NewConsoleSchedule { keep, ..schedule(None, 0, true).settings };
+        assert_eq!(with_keep(0).validate()[0].field, "keep");
+        assert_eq!(with_keep(MAX_KEPT_BACKUPS + 1).validate().len(), 1);
+        assert_eq!(with_keep(1).validate(), []);
     }
 }

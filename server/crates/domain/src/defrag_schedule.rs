@@ -3,9 +3,9 @@
 use crate::{
     cluster::{ClusterView, MemberRole, MemberView},
     ids::{MemberId, OperationId},
+    json_u64::JsonU64,
     space::fragmentation,
     time::Timestamp,
-    wide::Wide,
 };
 use serde::{Deserialize, Serialize};
 
@@ -21,19 +21,19 @@ pub struct DefragSettings {
     /// Minimum share of the database file that is not in use, from 1 to 99 percent.
     pub min_percent: u32,
     /// Minimum number of bytes that are not in use.
-    pub min_bytes: Wide,
+    pub min_bytes: JsonU64,
 }
 
 impl Default for DefragSettings {
     fn default() -> Self {
-        Self { cron: "0 3 * * *".into(), time_zone: "UTC".into(), min_percent: 45, min_bytes: Wide(100 << 20) }
+        Self { cron: "0 3 * * *".into(), time_zone: "UTC".into(), min_percent: 45, min_bytes: JsonU64(100 << 20) }
     }
 }
 
 impl DefragSettings {
     /// The voting members that reach both thresholds. Learners do not serve the request.
     pub fn fragmented(&self, view: &ClusterView) -> Vec<MemberId> {
-        let reaches = |member: &&MemberView| {
+        let exceeds_thresholds = |member: &&MemberView| {
             member.role != MemberRole::Learner
                 && member.status.as_ref().is_some_and(|status| {
                     let (size, in_use) = (status.db_size.0, status.db_size_in_use.0);
@@ -41,7 +41,7 @@ impl DefragSettings {
                         && size.saturating_sub(in_use) >= self.min_bytes.0
                 })
         };
-        view.members.iter().filter(reaches).map(|member| member.id).collect()
+        view.members.iter().filter(exceeds_thresholds).map(|member| member.id).collect()
     }
 }
 

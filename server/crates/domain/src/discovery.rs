@@ -26,13 +26,13 @@ pub fn target_groups(view: &ClusterView) -> impl Iterator<Item = TargetGroup> {
         let url = client_url(&member.client_urls, &member.peer_urls, None)?;
         let (scheme, address) = url.split_once("://").filter(|(scheme, _)| scheme.starts_with("http"))?;
         let mut labels = prometheus_labels("__meta_quorate_label_", &view.notes.labels);
-        let own = [
+        let builtin_labels = [
             ("cluster", view.name.as_str()),
             ("member", member.name.as_str()),
             ("__scheme__", scheme),
             ("__meta_quorate_cluster_id", view.id.as_str()),
         ];
-        labels.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        labels.extend(builtin_labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
         Some(TargetGroup { targets: vec![address.trim_end_matches('/').to_owned()], labels })
     })
 }

@@ -102,7 +102,7 @@ impl EtcdAccess {
 
 impl EtcdPermission {
     /// Reads etcd's key and range end.
-    pub fn of_range(key: &[u8], end: &[u8], access: EtcdAccess) -> Self {
+    pub fn from_range(key: &[u8], end: &[u8], access: EtcdAccess) -> Self {
         let prefix = Self {
             key: Key(if key == [0] && end == [0] { Vec::new() } else { key.to_vec() }),
             range_end: None,
@@ -114,7 +114,7 @@ impl EtcdPermission {
     /// The key and range end for etcd, which spells "from the first key" and "no end" as a zero byte.
     pub fn range(&self) -> (Vec<u8>, Vec<u8>) {
         let key = if self.key.is_empty() { vec![0] } else { self.key.0.clone() };
-        (key, self.range_end.clone().or_else(|| self.key.end()).map_or_else(|| vec![0], |end| end.0))
+        (key, self.range_end.clone().or_else(|| self.key.prefix_end()).map_or_else(|| vec![0], |end| end.0))
     }
 
     /// The keys, for display.
@@ -131,7 +131,7 @@ impl EtcdPermission {
 
     fn covers(&self, prefix: &Key) -> bool {
         let (first, end) = self.range();
-        first <= prefix.0 && (end == [0] || prefix.end().is_some_and(|needed| needed.0 <= end))
+        first <= prefix.0 && (end == [0] || prefix.prefix_end().is_some_and(|needed| needed.0 <= end))
     }
 }
 
@@ -273,7 +273,7 @@ mod tests {
     use super::*;
 
     fn permission(key: &[u8], end: &[u8]) -> EtcdPermission {
-        EtcdPermission::of_range(key, end, EtcdAccess::ReadWrite)
+        EtcdPermission::from_range(key, end, EtcdAccess::ReadWrite)
     }
 
     fn sample() -> EtcdAuth {
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_of_range_is_kept() {
+    fn every_form_of_range_round_trips() {
         let forms: [(&[u8], &[u8], &str); 5] = [
             (b"/a/", b"/a0", "prefix /a/"),
             (b"\0", b"\0", "all keys"),
@@ -296,9 +296,9 @@ mod tests {
             (b"/a", b"\0", "all keys from /a"),
             (b"a", b"c", "range [a, c)"),
         ];
-        for (key, end, shown) in forms {
-            let read = permission(key, end);
-            assert_eq!((read.range(), read.keys().as_str()), ((key.to_vec(), end.to_vec()), shown));
+        for (key, end, description) in forms {
+            let parsed = permission(key, end);
+            assert_eq!((parsed.range(), parsed.keys().as_str()), ((key.to_vec(), end.to_vec()), description));
         }
         assert_eq!(permission(b"", b"\0"), permission(b"\0", b"\0"));
     }
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn writers_have_the_whole_prefix() {
+    fn writers_need_access_to_the_entire_prefix() {
         assert_eq!(sample().writers(&Key::raw("/service/pg/")), ["patroni", ROOT]);
         assert_eq!(sample().writers(&Key::raw("/serv")), [ROOT]);
     }

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn renders_the_guides_nine_keys_in_its_order() {
+    fn renders_the_standard_keys_in_order() {
         let conf = EtcdConf {
             name: "lab1".into(),
             data_dir: "/var/lib/etcd".into(),

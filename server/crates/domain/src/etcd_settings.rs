@@ -24,7 +24,7 @@ pub struct Setting {
     pub in_yaml: bool,
     since: Version,
     /// The minor number of the last line that has it.
-    last_line: u16,
+    last_minor: u16,
     successor: Successor,
 }
 
@@ -41,7 +41,7 @@ enum Successor {
 
 impl Setting {
     fn exists_in(&self, version: Version) -> bool {
-        self.since <= version && version.minor <= self.last_line
+        self.since <= version && version.minor <= self.last_minor
     }
 }
 
@@ -63,7 +63,7 @@ pub fn editable(version: Version) -> Vec<&'static Setting> {
 
 /// The feature gates of `version`.
 pub fn feature_gates(version: Version) -> impl Iterator<Item = &'static str> {
-    GATES.into_iter().filter(move |(_, line)| *line <= version.minor).map(|(gate, _)| gate)
+    GATES.into_iter().filter(move |(_, first_minor)| *first_minor <= version.minor).map(|(gate, _)| gate)
 }
 
 /// Checks a change by `edit_settings`. An empty value removes the setting, which also works for one that `version` no longer has.
@@ -91,7 +91,7 @@ pub fn check(name: &str, value: &str, version: Version) -> Result<(), String> {
             Successor::Gate(gate) => format!(". Use {FEATURE_GATES} with {gate}"),
             Successor::None | Successor::Obsolete => String::new(),
         };
-        return Err(format!("{name} was removed in etcd 3.{}{instead}", setting.last_line + 1));
+        return Err(format!("{name} was removed in etcd 3.{}{instead}", setting.last_minor + 1));
     }
     setting.value.check(value, version).map_err(|expected| format!("Invalid value “{value}” for {name}: {expected}"))
 }
@@ -100,9 +100,9 @@ pub fn check(name: &str, value: &str, version: Version) -> Result<(), String> {
 ///
 /// # Errors
 /// The first such combination.
-pub fn check_together(settings: &Settings) -> Result<(), String> {
+pub fn check_combination(settings: &Settings) -> Result<(), String> {
     let get = |name: &str| settings.get(name).map(String::as_str);
-    let gates = value::gates(get(FEATURE_GATES).unwrap_or_default());
+    let gates = value::parse_gates(get(FEATURE_GATES).unwrap_or_default());
     for old in settings.keys().filter_map(|name| find(name)) {
         let new = match old.successor {
             Successor::Renamed(new) if settings.contains_key(new) => new,
@@ -112,7 +112,7 @@ pub fn check_together(settings: &Settings) -> Result<(), String> {
         return Err(format!("{} and {new} cannot both be set. Remove {0}", old.name));
     }
     let millis = |name: &str, default: u32| get(name).and_then(|value| value.parse().ok()).unwrap_or(default);
-    crate::install::check_times(millis("heartbeat-interval", 100), millis("election-timeout", 1000))
+    crate::install::check_raft_timing(millis("heartbeat-interval", 100), millis("election-timeout", 1000))
 }
 
 /// The setting that `version` has in place of `name`.
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_names_the_alternative() {
+    fn rejected_setting_names_its_alternative() {
         for (name, value, minor, expected) in [
             ("max-request-bytes", "10485760", 5, ""),
             ("enable-v2", "", 6, ""),
@@ -147,18 +147,18 @@ mod tests {
 
     #[test]
     fn a_setting_and_its_successor_conflict() {
-        let with = |pairs: [(&str, &str); 2]| check_together(&pairs.map(|(k, v)| (k.into(), v.into())).into());
-        assert!(with([("experimental-memory-mlock", "true"), ("memory-mlock", "true")]).is_err());
+        let check_pair = |pairs: [(&str, &str); 2]| check_combination(&pairs.map(|(k, v)| (k.into(), v.into())).into());
+        assert!(check_pair([("experimental-memory-mlock", "true"), ("memory-mlock", "true")]).is_err());
         let old = ("experimental-initial-corrupt-check", "true");
-        assert!(with([old, (FEATURE_GATES, "InitialCorruptCheck=true")]).is_err());
-        assert_eq!(with([old, (FEATURE_GATES, "CompactHashCheck=true")]), Ok(()));
-        assert!(with([old, ("heartbeat-interval", "500")]).is_err());
+        assert!(check_pair([old, (FEATURE_GATES, "InitialCorruptCheck=true")]).is_err());
+        assert_eq!(check_pair([old, (FEATURE_GATES, "CompactHashCheck=true")]), Ok(()));
+        assert!(check_pair([old, ("heartbeat-interval", "500")]).is_err());
     }
 
     #[test]
-    fn every_successor_exists_in_the_line_that_removes_its_predecessor() {
+    fn every_successor_exists_when_its_predecessor_is_removed() {
         for old in SETTINGS {
-            let next = Version::new(3, old.last_line.saturating_add(1), 0);
+            let next = Version::new(3, old.last_minor.saturating_add(1), 0);
             match old.successor {
                 Successor::Renamed(new) => assert!(find(new).is_some_and(|new| new.exists_in(next)), "{new}"),
                 Successor::Gate(gate) => assert!(feature_gates(next).any(|known| known == gate), "{gate}"),

@@ -9,7 +9,7 @@ mod tests;
 mod upkeep;
 
 pub use incidents::Incidents;
-pub use rules::{Evaluation, Observed, evaluate, paused_operation};
+pub use rules::{ClusterObservation, Evaluation, evaluate, paused_operation};
 pub use settings::{FindingSettings, ThresholdField, Thresholds};
 pub use upkeep::{Disk, Inspection, expiring_certificates};
 
@@ -124,7 +124,7 @@ impl Finding {
     }
 
     /// The same finding about `subject`.
-    pub fn about(self, subject: impl Into<String>) -> Self {
+    pub fn with_subject(self, subject: impl Into<String>) -> Self {
         Self { subject: subject.into(), ..self }
     }
 

@@ -5,16 +5,16 @@ mod filter;
 mod hosts;
 mod maintenance;
 
-pub use filter::{Filter, SavedFilter, searched};
-pub use hosts::{HostSweep, HostsWanted, host_passes, label_key, relabelled, troubles};
-pub use maintenance::{Maintenance, NewMaintenance, Phase};
+pub use filter::{Filter, SavedFilter, search_text};
+pub use hosts::{BulkCheckProgress, HostSelection, host_matches, host_problems, label_key, update_labels};
+pub use maintenance::{Maintenance, MaintenancePhase, NewMaintenance};
 
 use serde::{Deserialize, Serialize};
 
 /// The most labels that one thing carries.
-const LABELS_MAX: usize = 20;
+const MAX_LABELS: usize = 20;
 /// The most characters of a label's key, and of its value.
-const PART_MAX: usize = 63;
+const MAX_LABEL_PART_CHARS: usize = 63;
 
 /// The labels, maintenance window and approval settings of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -28,7 +28,8 @@ pub struct ClusterNotes {
     pub maintenance: Option<Maintenance>,
     /// Whether the two-person rule is enabled.
     #[serde(default)]
-    pub two_persons: bool,
+    #[serde(rename = "two_persons")]
+    pub two_person_rule: bool,
     /// Number of open approval requests.
     #[serde(default)]
     pub requests: u32,
@@ -38,14 +39,14 @@ pub struct ClusterNotes {
 ///
 /// # Errors
 /// What is wrong with which one, for the field `labels`.
-pub fn tidy_labels(given: &[String]) -> Result<Vec<String>, String> {
-    let mut labels: Vec<(&str, &str)> = Vec::with_capacity(given.len());
-    for label in given.iter().map(|label| label.trim()).filter(|label| !label.is_empty()) {
+pub fn normalize_labels(input: &[String]) -> Result<Vec<String>, String> {
+    let mut labels: Vec<(&str, &str)> = Vec::with_capacity(input.len());
+    for label in input.iter().map(|label| label.trim()).filter(|label| !label.is_empty()) {
         let (key, value) =
             label.split_once('=').ok_or_else(|| format!("Invalid label “{label}”; use key=value, such as env=prod"))?;
-        if !part(key) || !part(value) {
+        if !is_valid_label_part(key) || !is_valid_label_part(value) {
             return Err(format!(
-                "Invalid label “{label}”: the key and the value must each have 1 to {PART_MAX} letters, digits \
+                "Invalid label “{label}”: the key and the value must each have 1 to {MAX_LABEL_PART_CHARS} letters, digits \
                  or . _ - / and no spaces"
             ));
         }
@@ -54,41 +55,41 @@ pub fn tidy_labels(given: &[String]) -> Result<Vec<String>, String> {
         }
         labels.push((key, value));
     }
-    if labels.len() > LABELS_MAX {
-        return Err(format!("Use at most {LABELS_MAX} labels"));
+    if labels.len() > MAX_LABELS {
+        return Err(format!("Use at most {MAX_LABELS} labels"));
     }
     labels.sort_unstable();
     Ok(labels.into_iter().map(|(key, value)| format!("{key}={value}")).collect())
 }
 
-fn part(text: &str) -> bool {
+fn is_valid_label_part(text: &str) -> bool {
     let allowed = |c: char| c.is_alphanumeric() || "._-/".contains(c);
-    (1..=PART_MAX).contains(&text.chars().count()) && text.chars().all(allowed)
+    (1..=MAX_LABEL_PART_CHARS).contains(&text.chars().count()) && text.chars().all(allowed)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn tidy(labels: &[&str]) -> Result<Vec<String>, String> {
-        tidy_labels(&labels.iter().map(|&label| label.to_owned()).collect::<Vec<_>>())
+    fn normalize(labels: &[&str]) -> Result<Vec<String>, String> {
+        normalize_labels(&labels.iter().map(|&label| label.to_owned()).collect::<Vec<_>>())
     }
 
     #[test]
-    fn labels_are_kept_in_order_and_once() {
-        assert_eq!(tidy(&[" team=db ", "", "env=prod"]).expect("labels"), ["env=prod", "team=db"]);
-        assert!(tidy(&["env=prod", "env=test"]).expect_err("twice").contains("Duplicate label key env"));
+    fn labels_are_sorted_and_keys_are_unique() {
+        assert_eq!(normalize(&[" team=db ", "", "env=prod"]).expect("labels"), ["env=prod", "team=db"]);
+        assert!(normalize(&["env=prod", "env=test"]).expect_err("twice").contains("Duplicate label key env"));
     }
 
     #[test]
-    fn what_is_no_label_says_what_would_be() {
-        assert!(tidy(&["prod"]).expect_err("no value").contains("key=value"));
-        for wrong in ["=x", "env=", "a b=c", "a=b c", "a=b=c", "env=\u{7}"] {
-            assert!(tidy(&[wrong]).is_err(), "{wrong}");
+    fn rejects_invalid_labels() {
+        assert!(normalize(&["prod"]).expect_err("no value").contains("key=value"));
+        for invalid in ["=x", "env=", "a b=c", "a=b c", "a=b=c", "env=\u{7}"] {
+            assert!(normalize(&[invalid]).is_err(), "{invalid}");
         }
         let long = format!("k={}", "x".repeat(64));
-        assert!(tidy(&[&long]).is_err());
+        assert!(normalize(&[&long]).is_err());
         let many: Vec<String> = (0..21).map(|n| format!("k{n}=v")).collect();
-        assert!(tidy_labels(&many).expect_err("many").contains("at most 20"));
+        assert!(normalize_labels(&many).expect_err("many").contains("at most 20"));
     }
 }

@@ -157,16 +157,16 @@ impl MetricHistory {
 
 /// A summary of a cluster's latest samples.
 #[derive(Clone, Debug, PartialEq, Default)]
-pub struct Recent {
+pub struct RecentMetrics {
     /// The members that were sampled in the last five minutes.
-    pub members: Vec<RecentMember>,
+    pub members: Vec<RecentMemberMetrics>,
     /// Leader elections in the last hour, except during operations and maintenance windows.
     pub elections: u32,
 }
 
 /// A summary of a member's latest samples. Each latency is the median of the per-minute p99 over five minutes.
 #[derive(Clone, Debug, PartialEq)]
-pub struct RecentMember {
+pub struct RecentMemberMetrics {
     /// The member.
     pub id: MemberId,
     /// WAL fsync duration in microseconds.

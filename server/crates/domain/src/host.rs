@@ -4,19 +4,19 @@
 use crate::{
     etcd_conf::{LOCAL_UNIT_PATH, UNIT, UNIT_PATH},
     ids::{ClusterId, HostCaId, HostId, OperationId, SshKeyId},
+    json_u64::JsonU64,
     packages::Packages,
     plan::Check,
     preflight,
     time::Timestamp,
     version::{Arch, Version},
-    wide::Wide,
 };
 use serde::{Deserialize, Serialize};
 
 /// The data directory that a host is looked at for before any install names another (the guide's).
-pub const USUAL_DATA_DIR: &str = "/var/lib/etcd";
+pub const DEFAULT_DATA_DIR: &str = "/var/lib/etcd";
 /// The ports, for clients and for peers, that it is looked at for (the guide's).
-pub const USUAL_PORTS: [u16; 2] = [2379, 2380];
+pub const DEFAULT_PORTS: [u16; 2] = [2379, 2380];
 
 /// How the SSH login becomes root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, Default)]
@@ -227,7 +227,7 @@ pub struct HostFacts {
     /// Logical processors.
     pub cpus: u32,
     /// Memory in bytes.
-    pub memory: Wide,
+    pub memory: JsonU64,
     /// `getenforce`, or `absent`.
     pub selinux: String,
     /// SELINUX= of /etc/selinux/config; empty when absent.
@@ -237,12 +237,12 @@ pub struct HostFacts {
     /// Whether the login has root access, directly or through sudo.
     pub root: bool,
     /// Free bytes in the data directory's file system.
-    pub data_free: Wide,
+    pub data_free: JsonU64,
     /// Size of that file system in bytes; 0 in older facts that did not record it.
     #[serde(default)]
-    pub data_size: Wide,
+    pub data_size: JsonU64,
     /// Free bytes in the file system of /usr/bin.
-    pub bin_free: Wide,
+    pub bin_free: JsonU64,
     /// Whether `curl` is installed.
     pub curl: bool,
     /// Whether `tar` and `gzip` are installed.
@@ -312,8 +312,8 @@ impl EtcdFacts {
     /// Where the console's unit is or goes, and what is there: at the guide's place, unless something in /etc would hide it or a
     /// package keeps its own there.
     pub fn unit_file(&self) -> (&'static str, Option<&str>) {
-        let ours = self.unit.as_deref() == Some(UNIT);
-        if self.local_unit.is_some() || (self.packaged && !ours) {
+        let is_console_unit = self.unit.as_deref() == Some(UNIT);
+        if self.local_unit.is_some() || (self.packaged && !is_console_unit) {
             (LOCAL_UNIT_PATH, self.local_unit.as_deref())
         } else {
             (UNIT_PATH, self.unit.as_deref())
@@ -342,17 +342,17 @@ pub struct DiskLatency {
     /// Number of writes.
     pub writes: u32,
     /// The directory whose file system was measured; `/var/lib/etcd` in older facts that did not record it.
-    #[serde(default = "usual_data_dir")]
+    #[serde(default = "default_data_dir")]
     pub dir: String,
 }
 
-fn usual_data_dir() -> String {
-    USUAL_DATA_DIR.into()
+fn default_data_dir() -> String {
+    DEFAULT_DATA_DIR.into()
 }
 
 impl DiskLatency {
     /// Whether it says something about `data_dir`: that directory or one below it.
-    pub fn is_of(&self, data_dir: &str) -> bool {
+    pub fn applies_to(&self, data_dir: &str) -> bool {
         data_dir.strip_prefix(self.dir.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 }
@@ -361,7 +361,8 @@ impl DiskLatency {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum PortReach {
+#[cfg_attr(feature = "openapi", schema(as = PortReach))]
+pub enum PortReachability {
     /// The port is open.
     Open,
     /// Connection refused: the port has no listener yet and is not filtered.
@@ -372,9 +373,9 @@ pub enum PortReach {
     NoRoute,
 }
 
-impl PortReach {
+impl PortReachability {
     /// Whether a member that listens there would be reached.
-    pub fn reachable(self) -> bool {
+    pub fn is_reachable(self) -> bool {
         matches!(self, Self::Open | Self::Refused)
     }
 }
@@ -421,7 +422,8 @@ pub struct ConsoleKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum KeyPlaced {
+#[cfg_attr(feature = "openapi", schema(as = KeyPlaced))]
+pub enum KeyInstallResult {
     /// The key was added to the login's authorized_keys.
     Added,
     /// The key was already present; nothing was changed.
@@ -433,10 +435,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn facts_from_before_a_field_was_kept_are_still_read() {
+    fn reads_older_host_facts_with_missing_fields() {
         let disk: DiskLatency =
             serde_json::from_str(r#"{"mean_micros":1200,"max_micros":2000,"writes":50}"#).expect("old row");
-        assert_eq!(disk.dir, USUAL_DATA_DIR);
+        assert_eq!(disk.dir, DEFAULT_DATA_DIR);
         let etcd = r#"{"binary_version":null,"binaries":[],"unit_active":"active","unit_enabled":true,"running":true,
             "user_exists":true,"data_dir_exists":true,"data_dir_has_member":true,"data_dir_is_mount":false,
             "conf_dir_exists":true,"conf":null,"unit":null,"drop_in":null}"#;
@@ -445,23 +447,23 @@ mod tests {
     }
 
     #[test]
-    fn a_package_keeps_its_unit_and_what_lies_in_etc_hides_it() {
-        let place = |unit: &str, local: Option<&str>, packaged| {
+    fn unit_goes_to_etc_if_packaged_or_overridden() {
+        let unit_path = |unit: &str, local: Option<&str>, packaged| {
             let (unit, local_unit) = (Some(unit.to_owned()), local.map(str::to_owned));
             EtcdFacts { unit, local_unit, packaged, ..EtcdFacts::default() }.unit_file().0
         };
         assert_eq!(EtcdFacts::default().unit_file(), (UNIT_PATH, None));
-        assert_eq!([place("theirs", None, false), place(UNIT, None, true)], [UNIT_PATH; 2]);
-        assert_eq!([place("theirs", None, true), place(UNIT, Some(UNIT), false)], [LOCAL_UNIT_PATH; 2]);
+        assert_eq!([unit_path("theirs", None, false), unit_path(UNIT, None, true)], [UNIT_PATH; 2]);
+        assert_eq!([unit_path("theirs", None, true), unit_path(UNIT, Some(UNIT), false)], [LOCAL_UNIT_PATH; 2]);
     }
 
     #[test]
-    fn a_latency_is_of_its_directory_and_those_below_only() {
+    fn disk_latency_applies_to_its_directory_and_subdirectories() {
         let disk = DiskLatency { mean_micros: 1, max_micros: 1, writes: 50, dir: "/var/lib/etcd".into() };
-        for (dir, of) in
+        for (dir, expected) in
             [("/var/lib/etcd", true), ("/var/lib/etcd/a", true), ("/var/lib/etcd2", false), ("/srv", false)]
         {
-            assert_eq!(disk.is_of(dir), of, "{dir}");
+            assert_eq!(disk.applies_to(dir), expected, "{dir}");
         }
     }
 }

@@ -2,7 +2,7 @@
 //! Invariant: only public keys are here. Which lines name a host is answered in `remote::known_hosts`; what a certificate is worth
 //! is decided by ssh, at every connection.
 
-use crate::{ids::HostCaId, ssh_key::PublicHalf, time::Timestamp};
+use crate::{ids::HostCaId, ssh_key::SshPublicKey, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// A trusted SSH host certificate authority (CA).
@@ -16,7 +16,7 @@ pub struct HostCa {
     /// The address patterns that the CA is trusted for, as in known_hosts: `*.db.example,10.0.*`.
     pub patterns: String,
     /// The CA's public key.
-    pub key: PublicHalf,
+    pub key: SshPublicKey,
     /// Names of the hosts that are trusted through this CA.
     pub hosts: Vec<String>,
     /// When the CA was added.
@@ -52,7 +52,8 @@ pub struct KnownHostsLines {
 /// The result of a known_hosts import.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct LinesTaken {
+#[cfg_attr(feature = "openapi", schema(as = LinesTaken))]
+pub struct KnownHostsImportResult {
     /// Names of hosts whose key matches an entry. These hosts are now trusted.
     pub trusted: Vec<String>,
     /// Names of hosts whose key differs from the entries or is revoked. Connections to them are blocked.
@@ -67,25 +68,25 @@ pub struct LinesTaken {
 ///
 /// # Errors
 /// What is wrong with them, for a person.
-pub fn tidy_patterns(text: &str) -> Result<String, String> {
+pub fn normalize_patterns(text: &str) -> Result<String, String> {
     let parts: Vec<&str> = text.split([',', ' ', '\t', '\n', '\r']).filter(|part| !part.is_empty()).collect();
-    let plain = |c: char| c.is_ascii_alphanumeric() || "._:-*?[]".contains(c);
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._:-*?[]".contains(c);
     for part in &parts {
         let body = part.strip_prefix('!').unwrap_or(part);
-        if body.is_empty() || !body.chars().all(plain) {
+        if body.is_empty() || !body.chars().all(is_allowed) {
             return Err(format!(
                 "Invalid address pattern “{part}”: use letters, digits, . : _ - and the wildcards * ?"
             ));
         }
     }
-    let tidy = parts.join(",");
+    let joined = parts.join(",");
     if parts.iter().all(|part| part.starts_with('!')) {
         return Err("Enter the addresses that this CA is trusted for, such as *.db.example or 10.0.*".into());
     }
-    if tidy.len() > 500 {
+    if joined.len() > 500 {
         return Err("Use at most 500 characters".into());
     }
-    Ok(tidy)
+    Ok(joined)
 }
 
 #[cfg(test)]
@@ -93,10 +94,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_are_one_word_and_name_some_address() {
-        assert_eq!(tidy_patterns(" *.corp, 10.0.*\n!10.0.9.* "), Ok("*.corp,10.0.*,!10.0.9.*".into()));
-        assert_eq!(tidy_patterns("[*.corp]:2222,fd00::*"), Ok("[*.corp]:2222,fd00::*".into()));
-        for (wrong, words) in [
+    fn host_patterns_are_normalized_and_validated() {
+        assert_eq!(normalize_patterns(" *.corp, 10.0.*\n!10.0.9.* "), Ok("*.corp,10.0.*,!10.0.9.*".into()));
+        assert_eq!(normalize_patterns("[*.corp]:2222,fd00::*"), Ok("[*.corp]:2222,fd00::*".into()));
+        for (invalid, expected) in [
             ("", "Enter the addresses"),
             ("!10.0.*", "Enter the addresses"),
             ("*.corp,a#b", "“a#b”"),
@@ -105,8 +106,8 @@ mod tests {
             ("!", "Invalid address pattern"),
             (&"x".repeat(501), "at most 500"),
         ] {
-            let why = tidy_patterns(wrong).expect_err(wrong);
-            assert!(why.contains(words), "{wrong}: {why}");
+            let error = normalize_patterns(invalid).expect_err(invalid);
+            assert!(error.contains(expected), "{invalid}: {error}");
         }
     }
 }

@@ -5,8 +5,8 @@ use crate::{
     host::{Contact, Elevation, HostFacts, HostSummary, Trust},
     ids::OperationId,
     operation::OperationState,
+    plural::format_bytes,
     time::Timestamp,
-    words::bytes,
 };
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
@@ -68,27 +68,27 @@ pub struct HostEvent {
 
 /// A place in a history that is made of events and operations: moments alone would lose one of two that share theirs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct HistoryMark {
+pub struct HistoryCursor {
     /// When.
     pub at: Timestamp,
     /// Whether it is an operation's.
-    pub operation: bool,
+    pub is_operation: bool,
     /// Its number among its like.
     pub seq: i64,
 }
 
-impl HistoryMark {
+impl HistoryCursor {
     /// After everything.
-    pub const END: Self = Self { at: Timestamp(i64::MAX), operation: true, seq: i64::MAX };
+    pub const END: Self = Self { at: Timestamp(i64::MAX), is_operation: true, seq: i64::MAX };
 }
 
-impl fmt::Display for HistoryMark {
+impl fmt::Display for HistoryCursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}-{}", self.at.0, if self.operation { "o" } else { "e" }, self.seq)
+        write!(f, "{}-{}-{}", self.at.0, if self.is_operation { "o" } else { "e" }, self.seq)
     }
 }
 
-impl FromStr for HistoryMark {
+impl FromStr for HistoryCursor {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -100,26 +100,26 @@ impl FromStr for HistoryMark {
                 "e" => false,
                 _ => return None,
             };
-            Some(Self { at: Timestamp(at.parse().ok()?), operation, seq: seq.parse().ok()? })
+            Some(Self { at: Timestamp(at.parse().ok()?), is_operation: operation, seq: seq.parse().ok()? })
         };
         read().ok_or_else(|| format!("Invalid event cursor “{text}”; use the mark of the last event that you received"))
     }
 }
 
 /// What a change of a host's row tells. `ways` say in words how it was and is reached.
-pub fn changes(before: &HostSummary, after: &HostSummary, ways: [&str; 2]) -> Vec<(HostEventKind, String)> {
-    let mut all = vec![(HostEventKind::Edited, edit_change(before, after, ways))];
+pub fn change_events(before: &HostSummary, after: &HostSummary, routes: [&str; 2]) -> Vec<(HostEventKind, String)> {
+    let mut events = vec![(HostEventKind::Edited, edit_change(before, after, routes))];
     if before.labels != after.labels {
-        all.push((HostEventKind::Labelled, label_change(&after.labels)));
+        events.push((HostEventKind::Labelled, label_change(&after.labels)));
     }
-    all.extend(trust_change(&before.trust, &after.trust));
-    all.extend(contact_change(&before.contact, &after.contact));
+    events.extend(trust_change(&before.trust, &after.trust));
+    events.extend(contact_change(&before.contact, &after.contact));
     if let (Some(before), Some(after)) = (&before.facts, &after.facts) {
-        all.push((HostEventKind::Machine, machine_change(before, after)));
-        all.push((HostEventKind::Etcd, etcd_change(before, after)));
+        events.push((HostEventKind::Machine, machine_change(before, after)));
+        events.push((HostEventKind::Etcd, etcd_change(before, after)));
     }
-    all.retain(|(_, text)| !text.is_empty());
-    all
+    events.retain(|(_, text)| !text.is_empty());
+    events
 }
 
 /// What a change of trust tells; none where nothing was decided and nothing is wrong.
@@ -133,8 +133,8 @@ fn trust_change(before: &Trust, after: &Trust) -> Option<(HostEventKind, String)
             Some((HostEventKind::KeyBack, "Host presents the trusted key again".into()))
         }
         // The keys of a host that an authority vouches for may change.
-        (Trust::Trusted { keys: pinned, ca: by }, Trust::Trusted { keys, ca })
-            if by == ca && (ca.is_some() || pinned == keys) =>
+        (Trust::Trusted { keys: pinned, ca: old_ca }, Trust::Trusted { keys, ca })
+            if old_ca == ca && (ca.is_some() || pinned == keys) =>
         {
             None
         }
@@ -165,26 +165,26 @@ fn contact_change(before: &Contact, after: &Contact) -> Option<(HostEventKind, S
 }
 
 /// What an edit changed; empty when nothing.
-fn edit_change(before: &HostSummary, after: &HostSummary, ways: [&str; 2]) -> String {
-    let mut said = Vec::new();
+fn edit_change(before: &HostSummary, after: &HostSummary, routes: [&str; 2]) -> String {
+    let mut parts = Vec::new();
     if before.name != after.name {
-        said.push(format!("name {} → {}", before.name, after.name));
+        parts.push(format!("name {} → {}", before.name, after.name));
     }
-    if ways[0] != ways[1] {
-        said.push(format!("{} → {}", ways[0], ways[1]));
+    if routes[0] != routes[1] {
+        parts.push(format!("{} → {}", routes[0], routes[1]));
     }
     if before.key != after.key {
-        said.push("SSH key changed".into());
+        parts.push("SSH key changed".into());
     }
     if before.elevation != after.elevation {
-        let words = match after.elevation {
+        let description = match after.elevation {
             Elevation::Root => "logs in as root",
             Elevation::Sudo => "uses sudo without a password",
             Elevation::SudoPassword => "uses sudo with a password",
         };
-        said.push(words.into());
+        parts.push(description.into());
     }
-    sentence(&said)
+    sentence(&parts)
 }
 
 /// What labels were changed to.
@@ -200,32 +200,32 @@ fn resized(before: u64, after: u64) -> bool {
 
 /// What of the machine and its system is another than before; empty when nothing is.
 fn machine_change(before: &HostFacts, after: &HostFacts) -> String {
-    let mut said = Vec::new();
-    let mut turned = |what: &str, from: &str, to: &str| {
-        if from != to {
+    let mut parts = Vec::new();
+    let mut compare = |label: &str, other: &str, to: &str| {
+        if other != to {
             let or_none = |text: &str| if text.is_empty() { "none".to_owned() } else { text.to_owned() };
-            said.push(format!("{what} {} → {}", or_none(from), or_none(to)));
+            parts.push(format!("{label} {} → {}", or_none(other), or_none(to)));
         }
     };
-    turned("hostname", &before.hostname, &after.hostname);
-    turned("operating system", &before.os, &after.os);
-    turned("kernel", &before.kernel, &after.kernel);
-    turned("architecture", &before.machine, &after.machine);
-    turned("CPUs", &before.cpus.to_string(), &after.cpus.to_string());
+    compare("hostname", &before.hostname, &after.hostname);
+    compare("operating system", &before.os, &after.os);
+    compare("kernel", &before.kernel, &after.kernel);
+    compare("architecture", &before.machine, &after.machine);
+    compare("CPUs", &before.cpus.to_string(), &after.cpus.to_string());
     if resized(before.memory.0, after.memory.0) {
-        turned("memory", &bytes(before.memory.0), &bytes(after.memory.0));
+        compare("memory", &format_bytes(before.memory.0), &format_bytes(after.memory.0));
     }
     if resized(before.data_size.0, after.data_size.0) {
-        turned("data disk", &bytes(before.data_size.0), &bytes(after.data_size.0));
+        compare("data disk", &format_bytes(before.data_size.0), &format_bytes(after.data_size.0));
     }
-    let missing = |of: &HostFacts, from: &HostFacts| -> Vec<String> {
-        of.addresses.iter().filter(|address| !from.addresses.contains(address)).cloned().collect()
+    let missing = |facts: &HostFacts, other: &HostFacts| -> Vec<String> {
+        facts.addresses.iter().filter(|address| !other.addresses.contains(address)).cloned().collect()
     };
-    for (addresses, what) in [(missing(after, before), "address added:"), (missing(before, after), "address removed:")]
+    for (addresses, label) in [(missing(after, before), "address added:"), (missing(before, after), "address removed:")]
     {
-        said.extend((!addresses.is_empty()).then(|| format!("{what} {}", addresses.join(", "))));
+        parts.extend((!addresses.is_empty()).then(|| format!("{label} {}", addresses.join(", "))));
     }
-    sentence(&said)
+    sentence(&parts)
 }
 
 /// What of its etcd is another than before; empty when nothing is.
@@ -249,49 +249,49 @@ fn sentence(parts: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{host::HostKey, preflight::sample, version::Version, wide::Wide};
+    use crate::{host::HostKey, json_u64::JsonU64, preflight::sample, version::Version};
 
     fn key(n: &str) -> HostKey {
         HostKey { algorithm: "ssh-ed25519".into(), fingerprint: format!("SHA256:{n}"), public_key: n.into() }
     }
 
     #[test]
-    fn load_and_free_space_are_no_history_and_a_new_kernel_is() {
-        let before = HostFacts { data_size: Wide(20 << 30), ..sample::facts() };
+    fn history_records_a_new_kernel_but_not_free_space() {
+        let before = HostFacts { data_size: JsonU64(20 << 30), ..sample::facts() };
         let mut after = before.clone();
         after.taken_at = Timestamp(9);
-        after.data_free = Wide(1);
+        after.data_free = JsonU64(1);
         after.clock_offset_millis = 800;
-        after.memory = Wide(before.memory.0 - (1 << 20));
+        after.memory = JsonU64(before.memory.0 - (1 << 20));
         assert_eq!(machine_change(&before, &after), "");
         after.kernel = "6.1.0-21".into();
-        after.data_size = Wide(40 << 30);
+        after.data_size = JsonU64(40 << 30);
         after.addresses = vec!["10.77.0.12".into()];
         assert_eq!(
             machine_change(&before, &after),
             "Kernel 6 → 6.1.0-21; data disk 20 GiB → 40 GiB; address added: 10.77.0.12; address removed: \
              10.77.0.11"
         );
-        let unknown = HostFacts { data_size: Wide(0), ..before.clone() };
+        let unknown = HostFacts { data_size: JsonU64(0), ..before.clone() };
         assert_eq!(machine_change(&unknown, &before), "", "facts from before the size was kept");
     }
 
     #[test]
-    fn an_etcd_comes_changes_and_goes() {
-        let with = |version| {
+    fn history_records_etcd_install_upgrade_and_removal() {
+        let with_version = |version| {
             let mut facts = sample::facts();
             facts.etcd.binary_version = version;
             facts
         };
-        let (old, new) = (with(Some(Version::new(3, 5, 16))), with(Some(Version::new(3, 5, 21))));
+        let (old, new) = (with_version(Some(Version::new(3, 5, 16))), with_version(Some(Version::new(3, 5, 21))));
         assert_eq!(etcd_change(&old, &new), "etcd 3.5.16 → 3.5.21");
-        assert_eq!(etcd_change(&with(None), &new), "etcd 3.5.21 installed");
-        assert_eq!(etcd_change(&new, &with(None)), "etcd 3.5.21 removed");
+        assert_eq!(etcd_change(&with_version(None), &new), "etcd 3.5.21 installed");
+        assert_eq!(etcd_change(&new, &with_version(None)), "etcd 3.5.21 removed");
         assert_eq!(etcd_change(&new, &new), "");
     }
 
     #[test]
-    fn trust_tells_what_was_decided_and_what_is_wrong() {
+    fn history_records_trust_transitions() {
         let (trusted, waiting) =
             (Trust::Trusted { keys: vec![key("a")], ca: None }, Trust::Waiting { offered: vec![key("a")] });
         let changed = Trust::Changed { pinned: vec![key("a")], offered: vec![key("b")] };
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contact_tells_when_it_flips() {
+    fn history_records_only_changes_of_reachability() {
         let failed = |reason: &str| Contact::Failed { at: Timestamp(1), reason: reason.into() };
         let reached = Contact::Ok { at: Timestamp(2) };
         assert_eq!(contact_change(&reached, &failed("no route")), Some((HostEventKind::Lost, "no route".into())));
@@ -315,21 +315,21 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_says_what_it_said_tells_nothing() {
+    fn history_records_only_changed_fields() {
         let host = HostSummary { facts: Some(sample::facts()), ..sample::host() };
-        assert_eq!(changes(&host, &host, ["a", "a"]), []);
+        assert_eq!(change_events(&host, &host, ["a", "a"]), []);
         let mut after = HostSummary { labels: vec!["env=prod".into()], ..host.clone() };
         after.facts.as_mut().expect("facts").cpus = 4;
-        let told = changes(&host, &after, ["a", "a"]);
+        let events = change_events(&host, &after, ["a", "a"]);
         let text = |kind, text: &str| (kind, text.to_owned());
         assert_eq!(
-            told,
+            events,
             [text(HostEventKind::Labelled, "Labels: env=prod"), text(HostEventKind::Machine, "CPUs 2 → 4")]
         );
     }
 
     #[test]
-    fn an_edit_tells_what_it_changed() {
+    fn edit_event_lists_the_changed_settings() {
         let before = sample::host();
         let after = HostSummary { name: "db1".into(), elevation: Elevation::Sudo, ..before.clone() };
         assert_eq!(
@@ -340,14 +340,14 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_is_read_as_it_is_written_and_orders_as_the_history_does() {
-        let mark = HistoryMark { at: Timestamp(5), operation: false, seq: 12 };
-        let later = HistoryMark { at: Timestamp(7), operation: true, seq: 1 };
+    fn history_cursor_round_trips_and_sorts_by_time() {
+        let earlier = HistoryCursor { at: Timestamp(5), is_operation: false, seq: 12 };
+        let later = HistoryCursor { at: Timestamp(7), is_operation: true, seq: 1 };
         assert_eq!(later.to_string(), "7-o-1");
         assert_eq!(later.to_string().parse(), Ok(later));
-        assert!(mark < later && later < HistoryMark::END);
-        for wrong in ["", "7", "7-x-1", "7-o-", "a-o-1"] {
-            assert!(wrong.parse::<HistoryMark>().is_err(), "{wrong}");
+        assert!(earlier < later && later < HistoryCursor::END);
+        for invalid in ["", "7", "7-x-1", "7-o-", "a-o-1"] {
+            assert!(invalid.parse::<HistoryCursor>().is_err(), "{invalid}");
         }
     }
 }

@@ -4,7 +4,7 @@
 mod inventory;
 
 use crate::{
-    fleet::tidy_labels,
+    fleet::normalize_labels,
     host::NewHost,
     names::{SshTarget, check_name},
 };
@@ -69,7 +69,7 @@ impl HostList {
             }
             _ => return Err("Several hosts cannot share a name. Put each named host on its own line".into()),
         };
-        let labels = tidy_labels(&labels)?;
+        let labels = normalize_labels(&labels)?;
         for target in targets {
             let host =
                 NewHost { target: target.into(), name: name.into(), labels: labels.clone(), ..NewHost::default() };

@@ -37,11 +37,13 @@ pub struct HostTask {
     /// Unique name for the saved data: `member/` is moved to `aside-<token>` in the data directory.
     pub token: String,
     /// The operation that removed or excluded the member.
-    pub left_by: OperationId,
+    #[serde(rename = "left_by")]
+    pub created_by_operation: OperationId,
     /// Whether the task fences a member that a quorum recovery excluded. Its etcd could serve stale data, so it is
     /// stopped regardless of the state that it reports.
     #[serde(default)]
-    pub rescued: bool,
+    #[serde(rename = "rescued")]
+    pub fences_member: bool,
     /// The last operation that attempted the task. The console makes one automatic attempt.
     pub attempt: Option<OperationId>,
     /// Why the console did not run the task when the host became reachable; empty if there is no problem.

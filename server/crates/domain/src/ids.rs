@@ -1,7 +1,7 @@
 //! Typed ids. Invariant: an id is opaque text that is safe in a URL path, a unit name and a file name
 //! (`[a-z0-9-]`, at most 40 characters); who makes them lives in `core`, which injects the randomness.
 
-use crate::wide::TextOrNumber;
+use crate::json_u64::TextOrNumber;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{fmt, str::FromStr};
 
@@ -88,14 +88,14 @@ impl std::error::Error for InvalidId {}
 fn base32(bytes: [u8; 10]) -> String {
     const ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
     let mut bits = 0u32;
-    let mut have = 0;
+    let mut bit_count = 0;
     let mut text = String::with_capacity(16);
     for byte in bytes {
         bits = (bits << 8) | u32::from(byte);
-        have += 8;
-        while have >= 5 {
-            have -= 5;
-            text.push(char::from(ALPHABET[((bits >> have) & 31) as usize]));
+        bit_count += 8;
+        while bit_count >= 5 {
+            bit_count -= 5;
+            text.push(char::from(ALPHABET[((bits >> bit_count) & 31) as usize]));
         }
     }
     text
@@ -154,7 +154,7 @@ macro_rules! hex_id {
         #[cfg(feature = "openapi")]
         impl utoipa::PartialSchema for $name {
             fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::schema::Schema> {
-                crate::wide::string_schema($schema)
+                crate::json_u64::string_schema($schema)
             }
         }
         #[cfg(feature = "openapi")]

@@ -3,12 +3,12 @@
 //! `operations::kinds::install_cluster`.
 
 use crate::{
-    cluster::{GUIDES_UNIT, Reach, Scheme},
+    cluster::{ConnectionMode, DEFAULT_UNIT, Scheme},
     ids::HostId,
+    json_u64::JsonU64,
     names,
     problem::FieldError,
     version::Version,
-    wide::Wide,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
@@ -33,7 +33,7 @@ pub enum BinarySource {
 
 impl BinarySource {
     /// Whether a release's archive is brought to the hosts.
-    pub fn brings_archive(&self) -> bool {
+    pub fn uses_archive(&self) -> bool {
         matches!(self, Self::Download | Self::Push)
     }
 }
@@ -62,7 +62,7 @@ impl Footprint {
         Self {
             data_dir: data_dir.into(),
             bin_dir: BIN_DIR.into(),
-            unit: GUIDES_UNIT.into(),
+            unit: DEFAULT_UNIT.into(),
             user: "etcd".into(),
             unit_files: Vec::new(),
         }
@@ -118,10 +118,10 @@ pub struct InstallParams {
     pub scheme: Scheme,
     /// Connection mode for the client ports.
     #[serde(default)]
-    pub reach: Reach,
+    pub reach: ConnectionMode,
     /// `quota-backend-bytes`.
     #[serde(default = "default_quota")]
-    pub quota: Wide,
+    pub quota: JsonU64,
     /// Retention of periodic auto-compaction in hours. 0 disables it, for example for Kubernetes, which runs its own
     /// compaction.
     #[serde(default = "default_compaction")]
@@ -152,8 +152,8 @@ fn default_client_port() -> u16 {
 fn default_peer_port() -> u16 {
     2380
 }
-fn default_quota() -> Wide {
-    Wide(2 << 30)
+fn default_quota() -> JsonU64 {
+    JsonU64(2 << 30)
 }
 fn default_compaction() -> u32 {
     1
@@ -179,7 +179,7 @@ impl InstallParams {
             peer_port: default_peer_port(),
             token: String::new(),
             scheme: Scheme::default(),
-            reach: Reach::default(),
+            reach: ConnectionMode::default(),
             quota: default_quota(),
             auto_compaction_hours: default_compaction(),
             heartbeat_millis: default_heartbeat(),
@@ -220,13 +220,13 @@ impl InstallParams {
         if !self.token.is_empty() {
             check("token", names::check_name(&self.token));
         }
-        check("quota", in_range(self.quota.0, 16 << 20, 8 << 30, "16 MiB to 8 GiB (etcd recommends at most 8 GiB)"));
-        check("auto_compaction_hours", in_range(self.auto_compaction_hours.into(), 0, 720, "0 (off) to 720 hours"));
-        check("heartbeat_millis", in_range(self.heartbeat_millis.into(), 10, 5000, "10 to 5000 ms"));
-        check("election_millis", in_range(self.election_millis.into(), 100, 50_000, "100 to 50000 ms"));
-        check("election_millis", check_times(self.heartbeat_millis, self.election_millis));
+        check("quota", check_range(self.quota.0, 16 << 20, 8 << 30, "16 MiB to 8 GiB (etcd recommends at most 8 GiB)"));
+        check("auto_compaction_hours", check_range(self.auto_compaction_hours.into(), 0, 720, "0 (off) to 720 hours"));
+        check("heartbeat_millis", check_range(self.heartbeat_millis.into(), 10, 5000, "10 to 5000 ms"));
+        check("election_millis", check_range(self.election_millis.into(), 100, 50_000, "100 to 50000 ms"));
+        check("election_millis", check_raft_timing(self.heartbeat_millis, self.election_millis));
         if let Some(count) = self.snapshot_count {
-            check("snapshot_count", in_range(count.into(), 1000, 1_000_000, "1000 to 1000000 entries"));
+            check("snapshot_count", check_range(count.into(), 1000, 1_000_000, "1000 to 1000000 entries"));
         }
         errors
     }
@@ -269,7 +269,7 @@ pub(crate) fn check_member_address(address: &str) -> Result<(), String> {
 }
 
 fn check_version(version: Version) -> Result<(), String> {
-    if version.installable() {
+    if version.is_installable() {
         Ok(())
     } else {
         Err(format!("The console cannot install etcd {version}; use 3.5 or later"))
@@ -282,9 +282,9 @@ fn check_version(version: Version) -> Result<(), String> {
 /// A sentence for the field.
 pub fn check_download_url(url: &str) -> Result<(), String> {
     let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
-    let plain = url.chars().all(|c| c.is_ascii_alphanumeric() || ":/._-~%[]@".contains(c));
+    let has_safe_chars = url.chars().all(|c| c.is_ascii_alphanumeric() || ":/._-~%[]@".contains(c));
     match rest {
-        Some(rest) if plain && !rest.is_empty() && !rest.contains('@') && url.len() <= 300 => Ok(()),
+        Some(rest) if has_safe_chars && !rest.is_empty() && !rest.contains('@') && url.len() <= 300 => Ok(()),
         Some(rest) if rest.contains('@') => Err("Remove the user and password from the URL".into()),
         _ => Err("Enter an http or https URL, such as https://mirror.example.net/etcd".into()),
     }
@@ -294,12 +294,12 @@ pub(crate) fn check_port(port: u16) -> Result<(), String> {
     if port >= 1024 { Ok(()) } else { Err("Use a port from 1024 to 65535; etcd does not run as root".into()) }
 }
 
-pub(crate) fn in_range(value: u64, least: u64, most: u64, words: &str) -> Result<(), String> {
-    if (least..=most).contains(&value) { Ok(()) } else { Err(format!("Use {words}")) }
+pub(crate) fn check_range(value: u64, min: u64, max: u64, description: &str) -> Result<(), String> {
+    if (min..=max).contains(&value) { Ok(()) } else { Err(format!("Use {description}")) }
 }
 
 /// Checks the pair of heartbeat and election timeout, which etcd judges at every start (`Validate` in its embed package).
-pub(crate) fn check_times(heartbeat_millis: u32, election_millis: u32) -> Result<(), String> {
+pub(crate) fn check_raft_timing(heartbeat_millis: u32, election_millis: u32) -> Result<(), String> {
     if election_millis < heartbeat_millis.saturating_mul(5) {
         return Err(
             "etcd requires an election timeout of at least 5 times the heartbeat interval; 10 times is recommended"
@@ -317,36 +317,36 @@ mod tests {
         InstallMember { host: HostId::from_random([n; 10]), name: format!("lab{n}"), address: format!("10.77.0.1{n}") }
     }
 
-    fn fields(p: &InstallParams) -> Vec<String> {
-        p.validate().into_iter().map(|e| e.field).collect()
+    fn error_fields(params: &InstallParams) -> Vec<String> {
+        params.validate().into_iter().map(|e| e.field).collect()
     }
 
     #[test]
-    fn defaults_are_valid_and_the_guides() {
-        let p = InstallParams::new("demo", vec![member(1), member(2), member(3)]);
-        assert_eq!(p.validate(), []);
-        assert_eq!((p.version.to_string().as_str(), p.client_port, p.peer_port), ("3.5.16", 2379, 2380));
+    fn install_defaults_are_valid() {
+        let params = InstallParams::new("demo", vec![member(1), member(2), member(3)]);
+        assert_eq!(params.validate(), []);
+        assert_eq!((params.version.to_string().as_str(), params.client_port, params.peer_port), ("3.5.16", 2379, 2380));
     }
 
     #[test]
-    fn a_request_may_leave_out_everything_with_a_default_and_nothing_else() {
+    fn install_request_needs_only_name_and_members() {
         let json = r#"{"name":"demo","members":[{"host":"h-abc"}]}"#;
-        let p: InstallParams = serde_json::from_str(json).expect("defaults");
-        assert_eq!(p.data_dir, "/var/lib/etcd");
+        let params: InstallParams = serde_json::from_str(json).expect("defaults");
+        assert_eq!(params.data_dir, "/var/lib/etcd");
         assert!(serde_json::from_str::<InstallParams>(r#"{"name":"demo"}"#).is_err());
         assert!(serde_json::from_str::<InstallParams>(r#"{"name":"d","members":[],"x":1}"#).is_err());
     }
 
     #[test]
-    fn each_wrong_field_is_named() {
-        let mut p = InstallParams::new("a b", vec![member(1), member(1)]);
-        p.data_dir = "/etc".into();
-        p.peer_port = p.client_port;
-        p.election_millis = 120;
-        p.download_url = "ftp://x".into();
-        p.members[0].address = "localhost".into();
+    fn install_validation_names_each_invalid_field() {
+        let mut params = InstallParams::new("a b", vec![member(1), member(1)]);
+        params.data_dir = "/etc".into();
+        params.peer_port = params.client_port;
+        params.election_millis = 120;
+        params.download_url = "ftp://x".into();
+        params.members[0].address = "localhost".into();
         assert_eq!(
-            fields(&p),
+            error_fields(&params),
             ["name", "members", "members.0.address", "download_url", "data_dir", "peer_port", "election_millis"]
         );
     }

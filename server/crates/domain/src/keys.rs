@@ -14,20 +14,20 @@ mod value;
 pub use bulk::*;
 pub use edit::*;
 pub use format::*;
-pub use key::{BadEscape, KEY_MAX, Key, hidden};
+pub use key::{BadEscape, Key, MAX_KEY_BYTES, is_invisible};
 pub use line_ending::LineEnding;
 pub use rules::*;
 pub use usage::{KeyUsage, PrefixUsage};
 pub use value::*;
 
-use crate::{ids::LeaseId, time::Timestamp, wide::Wide};
+use crate::{ids::LeaseId, json_u64::JsonU64, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// The default `--etcd-prefix` of kube-apiserver.
 pub const KUBERNETES_PREFIX: &str = "/registry/";
 
 /// The most entries that one page has.
-pub const PAGE_MAX: u32 = 1000;
+pub const MAX_PAGE_SIZE: u32 = 1000;
 
 /// A request for a page of keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ pub struct KeyQuery {
     pub after: Option<Key>,
     /// The `revision` of the first page, for consistent pagination when `source` is `etcd`.
     #[serde(default)]
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
     /// Page size; at most 1000.
     pub limit: u32,
     /// Sort in descending order. Requires the key index.
@@ -71,13 +71,13 @@ pub struct KeyPage {
     /// Source of the page.
     pub source: Source,
     /// The revision that was read.
-    pub revision: Wide,
+    pub revision: JsonU64,
     /// Keys and folders.
     pub entries: Vec<KeyEntry>,
     /// The `after` value for the next page; null on the last page.
     pub next: Option<Key>,
     /// Number of keys under the prefix, if known.
-    pub keys: Option<Wide>,
+    pub keys: Option<JsonU64>,
     /// A notice, for example that a compaction forced a reload or that only some ranges are readable; can be empty.
     pub note: String,
     /// Current state of the key index.
@@ -93,7 +93,7 @@ pub struct KeyEntry {
     /// Key metadata; null for a folder.
     pub meta: Option<KeyMeta>,
     /// Number of keys in a folder, if known.
-    pub keys: Option<Wide>,
+    pub keys: Option<JsonU64>,
 }
 
 /// Key metadata.
@@ -101,15 +101,15 @@ pub struct KeyEntry {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyMeta {
     /// The revision at which the key was created.
-    pub create_revision: Wide,
+    pub create_revision: JsonU64,
     /// The revision of the last modification.
-    pub mod_revision: Wide,
+    pub mod_revision: JsonU64,
     /// Number of writes since the key was created.
-    pub version: Wide,
+    pub version: JsonU64,
     /// The attached lease.
     pub lease: Option<LeaseId>,
     /// Value size in bytes, if known.
-    pub size: Option<Wide>,
+    pub size: Option<JsonU64>,
     /// Upper bound for the time of the last modification, if known.
     pub changed_at: Option<Timestamp>,
 }
@@ -139,26 +139,28 @@ pub struct IndexState {
     /// Phase.
     pub phase: IndexPhase,
     /// Number of keys indexed so far.
-    pub keys: Wide,
+    pub keys: JsonU64,
     /// Expected number of keys, while the index is being built.
-    pub expected: Wide,
+    pub expected: JsonU64,
     /// The revision of the index.
-    pub revision: Wide,
+    pub revision: JsonU64,
     /// Memory usage in bytes.
-    pub bytes: Wide,
+    pub bytes: JsonU64,
     /// Start of the period for which modification times are known.
     pub since: Option<Timestamp>,
     /// Time of the last value size scan.
     pub sizes_at: Option<Timestamp>,
     /// The reason for the current phase; can be empty.
-    pub why: String,
+    #[serde(rename = "why")]
+    pub reason: String,
 }
 
 /// The match mode of a search pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum Match {
+#[cfg_attr(feature = "openapi", schema(as = Match))]
+pub enum MatchMode {
     /// The key starts with the pattern.
     Prefix,
     /// The key contains the pattern.
@@ -170,17 +172,17 @@ pub enum Match {
     Regex,
 }
 
-impl Match {
+impl MatchMode {
     /// All, as offered.
-    pub const ALL: [Match; 4] = [Match::Substring, Match::Prefix, Match::Glob, Match::Regex];
+    pub const ALL: [MatchMode; 4] = [MatchMode::Substring, MatchMode::Prefix, MatchMode::Glob, MatchMode::Regex];
 
     /// As in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
-            Match::Prefix => "prefix",
-            Match::Substring => "substring",
-            Match::Glob => "glob",
-            Match::Regex => "regex",
+            MatchMode::Prefix => "prefix",
+            MatchMode::Substring => "substring",
+            MatchMode::Glob => "glob",
+            MatchMode::Regex => "regex",
         }
     }
 }
@@ -196,7 +198,8 @@ pub struct KeySearch {
     /// The pattern; empty matches all keys.
     pub pattern: String,
     /// Match mode.
-    pub how: Match,
+    #[serde(rename = "how")]
+    pub mode: MatchMode,
     /// Whether matching is case-insensitive.
     pub ignore_case: bool,
     /// Also search in values. Requires permission to read values.
@@ -207,9 +210,9 @@ pub struct KeySearch {
     #[serde(deserialize_with = "crate::ids::lease_or_number")]
     pub lease: Option<LeaseId>,
     /// Minimum value size in bytes, for keys whose sizes have been scanned.
-    pub min_size: Option<Wide>,
+    pub min_size: Option<JsonU64>,
     /// Maximum value size in bytes, for keys whose sizes have been scanned.
-    pub max_size: Option<Wide>,
+    pub max_size: Option<JsonU64>,
     /// The `next` value of the previous response.
     pub after: Option<Key>,
     /// Maximum number of hits per response; at most 1000. 0 means 100.
@@ -237,11 +240,14 @@ pub struct SearchPage {
     /// The `after` value for the next request; null if the search is complete.
     pub next: Option<Key>,
     /// Number of keys scanned for this response.
-    pub looked: Wide,
+    #[serde(rename = "looked")]
+    pub scanned: JsonU64,
     /// Bytes of keys and values read from etcd; 0 if the key index was used.
-    pub read: Wide,
+    #[serde(rename = "read")]
+    pub bytes_read: JsonU64,
     /// Total number of keys under the prefix. Without a key index, only the first response includes it.
-    pub of: Option<Wide>,
+    #[serde(rename = "of")]
+    pub total: Option<JsonU64>,
     /// A notice, for example since when modification times are known or how many sizes are unknown.
     pub note: String,
 }

@@ -30,6 +30,7 @@ pub mod host_task;
 pub mod ids;
 pub mod install;
 pub mod journal;
+pub mod json_u64;
 pub mod jump;
 pub mod keys;
 pub mod live;
@@ -42,6 +43,7 @@ pub mod packages;
 pub mod patroni;
 pub mod pki;
 pub mod plan;
+pub mod plural;
 pub mod preflight;
 pub mod problem;
 pub mod quorum;
@@ -57,10 +59,8 @@ pub mod trend;
 pub mod upgrade;
 pub mod users;
 pub mod version;
-pub mod wide;
-pub mod words;
 
-pub use access::{Action, ClusterRole, Rights, Role, RoleIn, Scope, Seen, TokenScope};
+pub use access::{Action, ClusterRole, ClusterVisibility, Rights, Role, RoleAssignment, Scope, TokenScope};
 pub use ids::{
     ApprovalId, ClusterId, ConsoleBackupId, DrillId, HostCaId, HostId, HostTaskId, KeyFileId, KeyUndoId, LeaseId,
     MemberId, OperationId, ScheduleId, SecretId, SessionId, SnapshotId, SshKeyId, TokenId, UserId, VaultId,

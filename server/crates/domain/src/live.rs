@@ -4,10 +4,10 @@
 use crate::{
     approval::ApprovalRequest,
     cluster::{ClusterEvent, ClusterView},
-    fleet::HostSweep,
+    fleet::BulkCheckProgress,
     ids::{ClusterId, HostId, OperationId, SnapshotId},
     journal::MemberJournal,
-    keys::KeyNews,
+    keys::KeyWatchEvents,
     operation::{LogEntry, OperationSummary, OutputLine, StepState},
     snapshots::Snapshot,
 };
@@ -67,7 +67,7 @@ pub enum LiveMessage {
         /// The cluster.
         cluster: ClusterId,
         /// The changes.
-        news: KeyNews,
+        news: KeyWatchEvents,
     },
     /// An approval request was created or decided.
     Approval {
@@ -82,7 +82,7 @@ pub enum LiveMessage {
     /// A bulk host check made progress or finished.
     HostSweep {
         /// Progress of the check.
-        sweep: HostSweep,
+        sweep: BulkCheckProgress,
     },
     /// A snapshot started, made progress (sent at most once per second), finished or changed.
     Snapshot {

@@ -9,11 +9,11 @@ pub use urls::{UpdateUrlsParams, listen_urls};
 use crate::{
     etcd_settings,
     ids::{ClusterId, HostId, MemberId},
-    install::{BinarySource, InstallMember, check_download_url, check_members, check_times, in_range},
+    install::{BinarySource, InstallMember, check_download_url, check_members, check_raft_timing, check_range},
+    json_u64::JsonU64,
     names,
     problem::FieldError,
     version::Version,
-    wide::Wide,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -132,7 +132,7 @@ pub struct RestartParams {
 pub struct ClusterSettings {
     /// `quota-backend-bytes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub quota: Option<Wide>,
+    pub quota: Option<JsonU64>,
     /// Retention of periodic auto-compaction in hours; 0 disables it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_compaction_hours: Option<u32>,
@@ -163,21 +163,34 @@ impl ClusterSettings {
                 errors.push(FieldError { field: field.to_owned(), message });
             }
         };
-        let mut number = |field: &str, value: Option<u64>, least, most, words: &str| {
-            check(field, value.map_or(Ok(()), |value| in_range(value, least, most, words)));
+        let mut check_number = |field: &str, value: Option<u64>, min, max, description: &str| {
+            check(field, value.map_or(Ok(()), |value| check_range(value, min, max, description)));
         };
-        number("quota", self.quota.map(|q| q.0), 16 << 20, 8 << 30, "16 MiB to 8 GiB (etcd recommends at most 8 GiB)");
-        number("auto_compaction_hours", self.auto_compaction_hours.map(u64::from), 0, 720, "0 (off) to 720 hours");
-        number("heartbeat_millis", self.heartbeat_millis.map(u64::from), 10, 5000, "10 to 5000 ms");
-        number("election_millis", self.election_millis.map(u64::from), 100, 50_000, "100 to 50000 ms");
-        number("snapshot_count", self.snapshot_count.map(u64::from), 1000, 1_000_000, "1000 to 1000000 entries");
+        check_number(
+            "quota",
+            self.quota.map(|q| q.0),
+            16 << 20,
+            8 << 30,
+            "16 MiB to 8 GiB (etcd recommends at most 8 GiB)",
+        );
+        check_number(
+            "auto_compaction_hours",
+            self.auto_compaction_hours.map(u64::from),
+            0,
+            720,
+            "0 (off) to 720 hours",
+        );
+        check_number("heartbeat_millis", self.heartbeat_millis.map(u64::from), 10, 5000, "10 to 5000 ms");
+        check_number("election_millis", self.election_millis.map(u64::from), 100, 50_000, "100 to 50000 ms");
+        check_number("snapshot_count", self.snapshot_count.map(u64::from), 1000, 1_000_000, "1000 to 1000000 entries");
         if let (Some(heartbeat), Some(election)) = (self.heartbeat_millis, self.election_millis) {
-            check("election_millis", check_times(heartbeat, election));
+            check("election_millis", check_raft_timing(heartbeat, election));
         }
-        let known = ["debug", "info", "warn", "error"];
-        let level = self.log_level.as_deref().is_none_or(|level| known.contains(&level));
-        check("log_level", if level { Ok(()) } else { Err(format!("Use one of {}", known.join(", "))) });
-        for (name, _) in self.named().into_iter().filter(|(name, _)| self.flags.contains_key(*name)) {
+        let log_levels = ["debug", "info", "warn", "error"];
+        let is_valid_level =
+            self.log_level.as_deref().is_none_or(|is_valid_level| log_levels.contains(&is_valid_level));
+        check("log_level", if is_valid_level { Ok(()) } else { Err(format!("Use one of {}", log_levels.join(", "))) });
+        for (name, _) in self.named_settings().into_iter().filter(|(name, _)| self.flags.contains_key(*name)) {
             check("flags", Err(format!("{name} is given twice. Remove one of the values")));
         }
         if *self == Self::default() {
@@ -191,30 +204,31 @@ impl ClusterSettings {
     ///
     /// # Errors
     /// The member would not start again; at the field that changes.
-    pub fn check_times_of(&self, member: &str, current: &BTreeMap<String, String>) -> Result<(), FieldError> {
+    pub fn check_raft_timing_for(&self, member: &str, current: &BTreeMap<String, String>) -> Result<(), FieldError> {
         // Or else etcd's own default.
-        let kept = |key: &str, usual: u32| current.get(key).and_then(|value| value.parse().ok()).unwrap_or(usual);
-        let heartbeat = self.heartbeat_millis.unwrap_or_else(|| kept("heartbeat-interval", 100));
-        let election = self.election_millis.unwrap_or_else(|| kept("election-timeout", 1000));
-        let (field, least_or_most, keeps) = match (self.heartbeat_millis, self.election_millis) {
+        let current_or =
+            |key: &str, default: u32| current.get(key).and_then(|value| value.parse().ok()).unwrap_or(default);
+        let heartbeat = self.heartbeat_millis.unwrap_or_else(|| current_or("heartbeat-interval", 100));
+        let election = self.election_millis.unwrap_or_else(|| current_or("election-timeout", 1000));
+        let (field, bound, unchanged) = match (self.heartbeat_millis, self.election_millis) {
             (Some(_), None) => {
                 ("heartbeat_millis", format!("at most {}", election / 5), format!("an election timeout of {election}"))
             }
             (None, Some(_)) => {
-                let least = heartbeat.saturating_mul(5);
-                ("election_millis", format!("at least {least}"), format!("a heartbeat interval of {heartbeat}"))
+                let min = heartbeat.saturating_mul(5);
+                ("election_millis", format!("at least {min}"), format!("a heartbeat interval of {heartbeat}"))
             }
             _ => return Ok(()),
         };
-        check_times(heartbeat, election).map_err(|why| FieldError {
+        check_raft_timing(heartbeat, election).map_err(|error| FieldError {
             field: field.to_owned(),
-            message: format!("Use {least_or_most} ms, or change both settings: {member} has {keeps} ms, and {why}"),
+            message: format!("Use {bound} ms, or change both settings: {member} has {unchanged} ms, and {error}"),
         })
     }
 
     /// The settings to change, by etcd's flag names. `None` removes a setting.
     pub fn changes(&self) -> Vec<(&str, Option<String>)> {
-        let mut changes: Vec<_> = self.named().into_iter().map(|(name, value)| (name, Some(value))).collect();
+        let mut changes: Vec<_> = self.named_settings().into_iter().map(|(name, value)| (name, Some(value))).collect();
         changes
             .extend(self.flags.iter().map(|(name, value)| (name.as_str(), (!value.is_empty()).then(|| value.clone()))));
         changes
@@ -227,7 +241,7 @@ impl ClusterSettings {
     }
 
     /// The settings that have a field of their own.
-    fn named(&self) -> Vec<(&'static str, String)> {
+    fn named_settings(&self) -> Vec<(&'static str, String)> {
         let number = |key, value: Option<u64>| value.map(|n| (key, n.to_string()));
         let text = |key, value: Option<&str>| value.map(|t| (key, t.to_owned()));
         // Off is a retention of 0 whatever the mode.
@@ -346,43 +360,53 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_are_checked_and_written_as_etcd_reads_them() {
+    fn settings_are_validated_and_mapped_to_etcd_flags() {
         assert_eq!(ClusterSettings::default().validate()[0].field, "settings");
-        let wrong =
-            ClusterSettings { quota: Some(Wide(1)), log_level: Some("loud".into()), ..ClusterSettings::default() };
-        let fields: Vec<String> = wrong.validate().into_iter().map(|e| e.field).collect();
+        let invalid =
+            ClusterSettings { quota: Some(JsonU64(1)), log_level: Some("loud".into()), ..ClusterSettings::default() };
+        let fields: Vec<String> = invalid.validate().into_iter().map(|e| e.field).collect();
         assert_eq!(fields, ["quota", "log_level"]);
-        let right =
+        let valid =
             ClusterSettings { auto_compaction_hours: Some(0), snapshot_count: Some(5000), ..Default::default() };
-        assert_eq!(right.validate(), []);
-        let keys: Vec<&str> = right.changes().into_iter().map(|(key, _)| key).collect();
+        assert_eq!(valid.validate(), []);
+        let keys: Vec<&str> = valid.changes().into_iter().map(|(key, _)| key).collect();
         assert_eq!(keys, ["auto-compaction-mode", "auto-compaction-retention", "snapshot-count"]);
     }
 
     #[test]
-    fn a_pair_of_times_that_etcd_does_not_start_with_is_refused() {
+    fn rejects_an_election_timeout_under_five_heartbeats() {
         let times = |heartbeat, election| ClusterSettings {
             heartbeat_millis: heartbeat,
             election_millis: election,
             ..ClusterSettings::default()
         };
-        let both = |heartbeat, election| times(Some(heartbeat), Some(election)).validate().len();
-        assert_eq!((both(500, 2499), both(500, 2500), both(10, 50_001)), (1, 0, 1));
-        let field = |settings: &ClusterSettings, current: &[(&str, &str)]| {
+        let error_count = |heartbeat, election| times(Some(heartbeat), Some(election)).validate().len();
+        assert_eq!((error_count(500, 2499), error_count(500, 2500), error_count(10, 50_001)), (1, 0, 1));
+        let error_field = |settings: &ClusterSettings, current: &[(&str, &str)]| {
             let current = current.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-            settings.check_times_of("lab1", &current).err().map(|e| e.field)
+            settings.check_raft_timing_for("lab1", &current).err().map(|e| e.field)
         };
-        let (beat, timeout) = (Some("heartbeat_millis".to_owned()), Some("election_millis".to_owned()));
+        let (heartbeat_field, election_field) =
+            (Some("heartbeat_millis".to_owned()), Some("election_millis".to_owned()));
         // What the file does not say is 100 and 1000.
-        assert_eq!((field(&times(None, Some(499)), &[]), field(&times(None, Some(500)), &[])), (timeout.clone(), None));
-        assert_eq!((field(&times(Some(201), None), &[]), field(&times(Some(200), None), &[])), (beat, None));
+        assert_eq!(
+            (error_field(&times(None, Some(499)), &[]), error_field(&times(None, Some(500)), &[])),
+            (election_field.clone(), None)
+        );
+        assert_eq!(
+            (error_field(&times(Some(201), None), &[]), error_field(&times(Some(200), None), &[])),
+            (heartbeat_field, None)
+        );
         let slow = &[("heartbeat-interval", "500"), ("election-timeout", "5000")];
-        assert_eq!((field(&times(None, Some(2000)), slow), field(&times(Some(1000), None), slow)), (timeout, None));
-        assert_eq!(field(&times(Some(1000), Some(5000)), &[]), None, "both change");
+        assert_eq!(
+            (error_field(&times(None, Some(2000)), slow), error_field(&times(Some(1000), None), slow)),
+            (election_field, None)
+        );
+        assert_eq!(error_field(&times(Some(1000), Some(5000)), &[]), None, "both change");
     }
 
     #[test]
-    fn wrong_members_are_named_at_their_fields() {
+    fn new_member_errors_name_their_fields() {
         let member = |name: &str, address: &str| InstallMember {
             host: HostId::from_random([1; 10]),
             name: name.into(),
@@ -397,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn one_new_member_may_stay_a_learner_and_no_two() {
+    fn only_one_new_member_can_remain_a_learner() {
         let errors = |hosts: u8, leave_as_learner| {
             let hosts = (1..=hosts).map(|n| HostId::from_random([n; 10]));
             let params = AddMemberParams::new(ClusterId::from_random([9; 10]), hosts);

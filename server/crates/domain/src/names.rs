@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 /// Longest cluster or member name.
-pub const NAME_MAX: usize = 63;
+pub const MAX_NAME_CHARS: usize = 63;
 
 /// Checks a cluster's, member's or host's name: 1–63 of `a-z A-Z 0-9 . _ -`, starting and ending with a letter or digit.
 ///
@@ -14,20 +14,20 @@ pub fn check_name(name: &str) -> Result<(), String> {
     if name.is_empty() {
         return Err("Enter a name".into());
     }
-    if name.chars().count() > NAME_MAX {
-        return Err(format!("Use at most {NAME_MAX} characters; this name has {}", name.chars().count()));
+    if name.chars().count() > MAX_NAME_CHARS {
+        return Err(format!("Use at most {MAX_NAME_CHARS} characters; this name has {}", name.chars().count()));
     }
     if let Some(bad) = name.chars().find(|c| !(c.is_ascii_alphanumeric() || "._-".contains(*c))) {
-        return Err(format!("Use letters, digits and . _ - only; {} is not allowed", show_char(bad)));
+        return Err(format!("Use letters, digits and . _ - only; {} is not allowed", describe_char(bad)));
     }
-    let edge = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
-    if !edge(name.chars().next()) || !edge(name.chars().next_back()) {
+    let is_alphanumeric = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
+    if !is_alphanumeric(name.chars().next()) || !is_alphanumeric(name.chars().next_back()) {
         return Err("Start and end with a letter or digit".into());
     }
     Ok(())
 }
 
-fn show_char(c: char) -> String {
+fn describe_char(c: char) -> String {
     match c {
         ' ' => "a space".into(),
         '\n' | '\r' => "a line break".into(),
@@ -52,11 +52,11 @@ pub fn check_data_dir(path: &str) -> Result<(), String> {
     if parts.iter().any(|p| p.is_empty() || *p == "." || *p == "..") {
         return Err("Remove “//”, “.”, “..” and the trailing slash".into());
     }
-    const SYSTEM: [&str; 12] =
+    const SYSTEM_DIRS: [&str; 12] =
         ["bin", "boot", "dev", "etc", "lib", "lib64", "proc", "root", "run", "sbin", "sys", "usr"];
     // What stands right below these is shared or somebody's home: it would become etcd's alone.
     let shared = matches!(parts[0], "var" | "home") && parts.len() == 2;
-    if parts.len() < 2 || SYSTEM.contains(&parts[0]) || shared {
+    if parts.len() < 2 || SYSTEM_DIRS.contains(&parts[0]) || shared {
         return Err(format!("{path} is a system location; use a dedicated directory, such as /var/lib/etcd"));
     }
     Ok(())
@@ -152,10 +152,10 @@ pub fn url_host(address: &str) -> String {
 /// # Errors
 /// It is not such a URL, in words.
 pub fn split_url(url: &str) -> Result<(String, u16), String> {
-    let wrong = || format!("{url} is not a URL with a port");
-    let rest = url.split_once("://").ok_or_else(wrong)?.1;
-    let (address, port) = rest.rsplit_once(':').ok_or_else(wrong)?;
-    Ok((address.trim_matches(['[', ']']).to_owned(), port.parse().map_err(|_| wrong())?))
+    let error = || format!("{url} is not a URL with a port");
+    let rest = url.split_once("://").ok_or_else(error)?.1;
+    let (address, port) = rest.rsplit_once(':').ok_or_else(error)?;
+    Ok((address.trim_matches(['[', ']']).to_owned(), port.parse().map_err(|_| error())?))
 }
 
 /// Whether `host`, a name or an address, is the one that every machine has for itself.
@@ -169,7 +169,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn names_that_could_break_out_are_refused() {
+    fn rejects_names_with_unsafe_characters() {
         for good in ["demo", "pg-prod.b_2", "A", "x".repeat(63).as_str()] {
             assert_eq!(check_name(good), Ok(()), "{good}");
         }
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn data_dirs_are_absolute_plain_and_not_the_system() {
+    fn data_dir_must_be_absolute_normalized_and_not_a_system_path() {
         for good in ["/var/lib/etcd", "/data/etcd-1", "/srv/etcd/x"] {
             assert_eq!(check_data_dir(good), Ok(()), "{good}");
         }
@@ -204,13 +204,17 @@ mod tests {
     }
 
     #[test]
-    fn pasted_lines_become_targets() {
-        let t = |u: &str, a: &str, p| SshTarget { user: u.into(), address: a.into(), port: p };
-        assert_eq!(SshTarget::parse("ops@10.77.0.11:2222"), Ok(t("ops", "10.77.0.11", 2222)));
-        assert_eq!(SshTarget::parse(" db1.example.net "), Ok(t("root", "db1.example.net", 22)));
-        assert_eq!(SshTarget::parse("ops@[fd00::1]:22"), Ok(t("ops", "fd00::1", 22)));
-        assert_eq!(SshTarget::parse("fd00::1"), Ok(t("root", "fd00::1", 22)));
-        assert_eq!(SshTarget::parse("ssh://J.Doe@db1:2222/"), Ok(t("J.Doe", "db1", 2222)));
+    fn parses_ssh_targets() {
+        let target = |user: &str, host: &str, port_number| SshTarget {
+            user: user.into(),
+            address: host.into(),
+            port: port_number,
+        };
+        assert_eq!(SshTarget::parse("ops@10.77.0.11:2222"), Ok(target("ops", "10.77.0.11", 2222)));
+        assert_eq!(SshTarget::parse(" db1.example.net "), Ok(target("root", "db1.example.net", 22)));
+        assert_eq!(SshTarget::parse("ops@[fd00::1]:22"), Ok(target("ops", "fd00::1", 22)));
+        assert_eq!(SshTarget::parse("fd00::1"), Ok(target("root", "fd00::1", 22)));
+        assert_eq!(SshTarget::parse("ssh://J.Doe@db1:2222/"), Ok(target("J.Doe", "db1", 2222)));
         for bad in [
             "-l@x",
             "http://x",

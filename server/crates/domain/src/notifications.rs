@@ -114,7 +114,7 @@ pub struct ChannelSettings {
 impl ChannelSettings {
     /// Whether the channel's filters let the alert through.
     pub fn accepts(&self, alert: &Alert) -> bool {
-        self.min_severity.is_none_or(|least| alert.finding.severity >= least)
+        self.min_severity.is_none_or(|min| alert.finding.severity >= min)
             && self.labels.iter().all(|label| alert.labels.contains(label))
     }
 }

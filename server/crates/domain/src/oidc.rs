@@ -20,7 +20,8 @@ pub struct GroupRole {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum PasswordsFor {
+#[cfg_attr(feature = "openapi", schema(as = PasswordsFor))]
+pub enum PasswordLoginPolicy {
     /// Every user who has a password.
     #[default]
     Everyone,
@@ -52,7 +53,7 @@ pub struct OidcSettings {
     /// Label of the login button.
     pub label: String,
     /// Who can still log in with a password.
-    pub passwords: PasswordsFor,
+    pub passwords: PasswordLoginPolicy,
 }
 
 impl Default for OidcSettings {
@@ -67,7 +68,7 @@ impl Default for OidcSettings {
             roles: Vec::new(),
             default_role: None,
             label: "Log in with single sign-on".to_owned(),
-            passwords: PasswordsFor::Everyone,
+            passwords: PasswordLoginPolicy::Everyone,
         }
     }
 }
@@ -75,7 +76,7 @@ impl Default for OidcSettings {
 impl OidcSettings {
     /// What somebody in these groups is in the console; none stays out.
     pub fn role_for(&self, groups: &[String]) -> Option<Role> {
-        let matching = self.roles.iter().filter(|of| groups.contains(&of.group)).map(|of| of.role);
+        let matching = self.roles.iter().filter(|mapping| groups.contains(&mapping.group)).map(|mapping| mapping.role);
         matching.max().or(self.default_role)
     }
 }
@@ -95,34 +96,36 @@ pub struct Oidc {
 /// The result of a provider connection test.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct OidcTried {
+#[cfg_attr(feature = "openapi", schema(as = OidcTried))]
+pub struct OidcTestResult {
     /// The provider's authorization endpoint.
     pub authorization_endpoint: String,
     /// Checks that passed.
-    pub fine: Vec<String>,
+    #[serde(rename = "fine")]
+    pub passed: Vec<String>,
     /// Warnings about possible misconfiguration that does not necessarily prevent login.
     pub notes: Vec<String>,
 }
 
 /// Group and role as a line: `etcd admins = admin`.
-pub fn role_lines(roles: &[GroupRole]) -> String {
-    roles.iter().map(|of| format!("{} = {}\n", of.group, of.role)).collect()
+pub fn format_role_lines(roles: &[GroupRole]) -> String {
+    roles.iter().map(|mapping| format!("{} = {}\n", mapping.group, mapping.role)).collect()
 }
 
 /// Reads such lines; empty ones count for nothing. A group may have `=` in its name: the last one of a line parts.
 ///
 /// # Errors
 /// A sentence that names the first line that cannot be read.
-pub fn read_role_lines(text: &str) -> Result<Vec<GroupRole>, String> {
+pub fn parse_role_lines(text: &str) -> Result<Vec<GroupRole>, String> {
     let mut roles = Vec::new();
-    for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
-        let wrong = |why: String| format!("Line {}: {why}", at + 1);
+    for (index, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
+        let line_error = |error: String| format!("Line {}: {error}", index + 1);
         let (group, role) = line
             .rsplit_once('=')
-            .ok_or_else(|| wrong("use the format “group = role”, such as “ops = operator”".into()))?;
-        let role = role.trim().parse().map_err(&wrong)?;
+            .ok_or_else(|| line_error("use the format “group = role”, such as “ops = operator”".into()))?;
+        let role = role.trim().parse().map_err(&line_error)?;
         match group.trim() {
-            "" => return Err(wrong("the group name is missing".into())),
+            "" => return Err(line_error("the group name is missing".into())),
             group => roles.push(GroupRole { group: group.to_owned(), role }),
         }
     }
@@ -138,13 +141,13 @@ mod tests {
     }
 
     #[test]
-    fn the_strongest_role_of_all_groups_counts_and_strangers_stay_out() {
-        let roles = read_role_lines("people = viewer\ndba = admin\nops = operator\n").expect("lines");
+    fn strongest_group_role_applies_and_unmatched_users_are_denied() {
+        let roles = parse_role_lines("people = viewer\ndba = admin\nops = operator\n").expect("lines");
         let mut settings = OidcSettings { roles, ..OidcSettings::default() };
         assert_eq!(settings.role_for(&groups(&["ops", "people"])), Some(Role::Operator));
         assert_eq!(settings.role_for(&groups(&["people", "dba", "x"])), Some(Role::Admin));
-        for nobody in [groups(&[]), groups(&["DBA"]), groups(&["dba "])] {
-            assert_eq!(settings.role_for(&nobody), None, "{nobody:?}");
+        for unmatched in [groups(&[]), groups(&["DBA"]), groups(&["dba "])] {
+            assert_eq!(settings.role_for(&unmatched), None, "{unmatched:?}");
         }
         settings.default_role = Some(Role::Viewer);
         assert_eq!(settings.role_for(&groups(&["x"])), Some(Role::Viewer));
@@ -152,16 +155,16 @@ mod tests {
     }
 
     #[test]
-    fn lines_read_as_what_they_were_written_from_and_a_wrong_one_is_named() {
+    fn role_lines_round_trip_and_errors_name_the_line() {
         let roles = vec![
             GroupRole { group: "cn=dba,ou=it".into(), role: Role::Admin },
             GroupRole { group: "all people".into(), role: Role::Viewer },
         ];
-        assert_eq!(read_role_lines(&role_lines(&roles)), Ok(roles));
-        assert_eq!(read_role_lines("\n  \n"), Ok(vec![]));
+        assert_eq!(parse_role_lines(&format_role_lines(&roles)), Ok(roles));
+        assert_eq!(parse_role_lines("\n  \n"), Ok(vec![]));
         for (text, line) in [("a = viewer\nb", "Line 2"), ("= admin", "Line 1"), ("\na = root", "Line 2")] {
-            let why = read_role_lines(text).expect_err(text);
-            assert!(why.starts_with(line), "{why}");
+            let error = parse_role_lines(text).expect_err(text);
+            assert!(error.starts_with(line), "{error}");
         }
     }
 }

@@ -1,13 +1,13 @@
 //! An operation's life: states, the log's entries and which order of them is legal. Invariant: state follows from
 //! the log alone (`progress`); the column in the database is a cache of it. Running lives in `operations`.
 
-mod counted;
 mod kind;
 mod progress;
+mod step_progress;
 
-pub use counted::{Counted, thousands};
-pub use kind::{OperationKind, OperationParams, References, Traits};
-pub use progress::{Progress, choices};
+pub use kind::{KindProperties, OperationKind, OperationParams, References};
+pub use progress::{Progress, available_actions};
+pub use step_progress::{StepProgress, format_thousands};
 
 use crate::{
     ids::{ApprovalId, ClusterId, OperationId},
@@ -35,19 +35,21 @@ pub enum OperationState {
     /// Completed and verified.
     Done,
     /// Rolled back.
-    Unwound,
+    #[serde(rename = "unwound")]
+    RolledBack,
     /// Ended by Finish manually: the remaining steps are available as a runbook.
-    HandedOver,
+    #[serde(rename = "handed_over")]
+    FinishedManually,
 }
 
 impl OperationState {
     /// Whether claims are held.
-    pub fn unfinished(self) -> bool {
-        !matches!(self, Self::Done | Self::Unwound | Self::HandedOver)
+    pub fn is_unfinished(self) -> bool {
+        !matches!(self, Self::Done | Self::RolledBack | Self::FinishedManually)
     }
 
     /// Whether the runner works on it.
-    pub fn active(self) -> bool {
+    pub fn is_active(self) -> bool {
         matches!(self, Self::Running | Self::Cancelling | Self::Undoing)
     }
 
@@ -60,8 +62,8 @@ impl OperationState {
             Self::Stuck => "Paused",
             Self::Undoing => "Rolling back",
             Self::Done => "Done",
-            Self::Unwound => "Rolled back",
-            Self::HandedOver => "Manual completion",
+            Self::RolledBack => "Rolled back",
+            Self::FinishedManually => "Manual completion",
         }
     }
 
@@ -74,13 +76,13 @@ impl OperationState {
             Self::Stuck => "stuck",
             Self::Undoing => "undoing",
             Self::Done => "done",
-            Self::Unwound => "unwound",
-            Self::HandedOver => "handed_over",
+            Self::RolledBack => "unwound",
+            Self::FinishedManually => "handed_over",
         }
     }
 
     /// Reads the stored word.
-    pub fn parse(word: &str) -> Option<Self> {
+    pub fn parse(name: &str) -> Option<Self> {
         [
             Self::Running,
             Self::Cancelling,
@@ -88,11 +90,11 @@ impl OperationState {
             Self::Stuck,
             Self::Undoing,
             Self::Done,
-            Self::Unwound,
-            Self::HandedOver,
+            Self::RolledBack,
+            Self::FinishedManually,
         ]
         .into_iter()
-        .find(|s| s.as_str() == word)
+        .find(|s| s.as_str() == name)
     }
 }
 
@@ -130,7 +132,8 @@ pub enum LogKind {
     /// The console was restored from a backup. Later progress is unknown, so the operation is paused for review.
     Restored,
     /// A user chose to finish the operation manually with the runbook.
-    HandedOver,
+    #[serde(rename = "handed_over")]
+    FinishedManually,
 }
 
 impl LogKind {
@@ -151,12 +154,12 @@ impl LogKind {
             Self::UndoFinished => "undo_finished",
             Self::UndoFailed => "undo_failed",
             Self::Restored => "restored",
-            Self::HandedOver => "handed_over",
+            Self::FinishedManually => "handed_over",
         }
     }
 
     /// Reads the stored word.
-    pub fn parse(word: &str) -> Option<Self> {
+    pub fn parse(name: &str) -> Option<Self> {
         [
             Self::Started,
             Self::Succeeded,
@@ -172,10 +175,10 @@ impl LogKind {
             Self::UndoFinished,
             Self::UndoFailed,
             Self::Restored,
-            Self::HandedOver,
+            Self::FinishedManually,
         ]
         .into_iter()
-        .find(|k| k.as_str() == word)
+        .find(|k| k.as_str() == name)
     }
 }
 
@@ -225,7 +228,8 @@ pub enum StepState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum Choice {
+#[cfg_attr(feature = "openapi", schema(as = Choice))]
+pub enum OperationAction {
     /// Continue with the step that awaits confirmation.
     Proceed,
     /// Resume the operation, or retry the failed step.
@@ -237,29 +241,36 @@ pub enum Choice {
     /// Stop after the current step, or sooner during a bulk key step or a long wait.
     Cancel,
     /// Finish manually: end the operation and provide the remaining steps as a runbook.
-    HandOver,
+    #[serde(rename = "hand_over")]
+    FinishManually,
 }
 
-impl Choice {
+impl OperationAction {
     /// All choices.
-    pub const ALL: [Choice; 6] =
-        [Choice::Proceed, Choice::Retry, Choice::Skip, Choice::Undo, Choice::Cancel, Choice::HandOver];
+    pub const ALL: [OperationAction; 6] = [
+        OperationAction::Proceed,
+        OperationAction::Retry,
+        OperationAction::Skip,
+        OperationAction::Undo,
+        OperationAction::Cancel,
+        OperationAction::FinishManually,
+    ];
 
     /// As it stands in the URL.
     pub fn as_str(self) -> &'static str {
         match self {
-            Choice::Proceed => "proceed",
-            Choice::Retry => "retry",
-            Choice::Skip => "skip",
-            Choice::Undo => "undo",
-            Choice::Cancel => "cancel",
-            Choice::HandOver => "hand-over",
+            OperationAction::Proceed => "proceed",
+            OperationAction::Retry => "retry",
+            OperationAction::Skip => "skip",
+            OperationAction::Undo => "undo",
+            OperationAction::Cancel => "cancel",
+            OperationAction::FinishManually => "hand-over",
         }
     }
 
     /// Reads the URL's word.
-    pub fn parse(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|c| c.as_str() == word)
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|c| c.as_str() == name)
     }
 }
 
@@ -296,7 +307,8 @@ pub struct OperationSummary {
     pub reason: String,
     /// Whether the result was still valid 30 seconds after completion; null until then.
     #[serde(default)]
-    pub soaked: Option<bool>,
+    #[serde(rename = "soaked")]
+    pub recheck_passed: Option<bool>,
 }
 
 /// Details of an operation.
@@ -314,11 +326,12 @@ pub struct OperationDetail {
     /// Output so far, oldest first.
     pub output: Vec<OutputLine>,
     /// The actions that the caller can take.
-    pub choices: Vec<Choice>,
+    pub choices: Vec<OperationAction>,
     /// Operation class.
     pub class: OperationClass,
     /// Whether the result was still valid 30 seconds after completion; null until then.
-    pub soaked: Option<bool>,
+    #[serde(rename = "soaked")]
+    pub recheck_passed: Option<bool>,
     /// The approval request, if the operation required one.
     #[serde(default)]
     pub approval: Option<ApprovalId>,
@@ -340,5 +353,5 @@ pub struct OutputLine {
     pub text: String,
     /// The progress that this line reports, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub progress: Option<Counted>,
+    pub progress: Option<StepProgress>,
 }

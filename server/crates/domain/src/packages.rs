@@ -25,7 +25,7 @@ impl PackageManager {
     }
 
     /// How a person has it look for packages anew.
-    pub fn refresh(self) -> &'static str {
+    pub fn refresh_command(self) -> &'static str {
         match self {
             Self::Apt => "apt-get update",
             Self::Dnf => "dnf makecache",
@@ -33,7 +33,7 @@ impl PackageManager {
     }
 
     /// Names of packages that together are etcd; the first that are offered are taken.
-    fn sets(self) -> &'static [&'static [&'static str]] {
+    fn package_sets(self) -> &'static [&'static [&'static str]] {
         match self {
             Self::Apt => &[&["etcd-server", "etcd-client"], &["etcd"]],
             Self::Dnf => &[&["etcd"]],
@@ -69,7 +69,7 @@ pub struct Package {
 
 /// A package in the one version that an install wants.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pinned {
+pub struct PinnedPackage {
     /// Its name.
     pub name: String,
     /// The version, as the manager writes it.
@@ -82,25 +82,25 @@ pub struct Pinned {
 
 impl Packages {
     /// The packages that make the release `wanted`; none when they are not offered.
-    pub fn of(&self, wanted: Version) -> Option<Vec<Pinned>> {
+    pub fn for_release(&self, etcd_version: Version) -> Option<Vec<PinnedPackage>> {
         let pinned = |name: &&str| {
             let package = self.packages.iter().find(|package| package.name == **name)?;
-            let mut known = package.installed.iter().chain(&package.offered);
-            Some(Pinned {
+            let mut versions = package.installed.iter().chain(&package.offered);
+            Some(PinnedPackage {
                 name: package.name.clone(),
-                version: known.find(|version| release(version) == Some(wanted))?.clone(),
+                version: versions.find(|version| parse_release(version) == Some(etcd_version))?.clone(),
                 installed: package.installed.clone(),
                 held: package.held,
             })
         };
-        self.manager.sets().iter().find_map(|names| names.iter().map(pinned).collect())
+        self.manager.package_sets().iter().find_map(|names| names.iter().map(pinned).collect())
     }
 
     /// The releases that can be installed from it, newest first.
     pub fn releases(&self) -> Vec<Version> {
-        let known = self.packages.iter().flat_map(|package| package.installed.iter().chain(&package.offered));
-        let mut releases: Vec<Version> = known.filter_map(|version| release(version)).collect();
-        releases.retain(|version| version.installable() && self.of(*version).is_some());
+        let versions = self.packages.iter().flat_map(|package| package.installed.iter().chain(&package.offered));
+        let mut releases: Vec<Version> = versions.filter_map(|version| parse_release(version)).collect();
+        releases.retain(|version| version.is_installable() && self.for_release(*version).is_some());
         releases.sort_unstable_by(|a, b| b.cmp(a));
         releases.dedup();
         releases
@@ -109,19 +109,19 @@ impl Packages {
 
 /// The releases that every one of these hosts can install, newest first.
 pub fn shared_releases<'a>(hosts: impl IntoIterator<Item = Option<&'a Packages>>) -> Vec<Version> {
-    let of = |packages: Option<&Packages>| packages.map(Packages::releases).unwrap_or_default();
+    let releases_of = |packages: Option<&Packages>| packages.map(Packages::releases).unwrap_or_default();
     let mut hosts = hosts.into_iter();
-    let mut shared = hosts.next().map(of).unwrap_or_default();
+    let mut shared = hosts.next().map(releases_of).unwrap_or_default();
     for host in hosts {
-        let theirs = of(host);
-        shared.retain(|version| theirs.contains(version));
+        let host_releases = releases_of(host);
+        shared.retain(|version| host_releases.contains(version));
     }
     shared
 }
 
 /// The release that a package's version names: `2:3.5.16+dfsg-4` is 3.5.16, and what comes before or beside a release
 /// (`3.6.0~rc1`) is none.
-fn release(version: &str) -> Option<Version> {
+fn parse_release(version: &str) -> Option<Version> {
     let upstream = version.split_once(':').map_or(version, |(_, upstream)| upstream);
     upstream.split(['-', '+']).next()?.parse().ok()
 }
@@ -143,50 +143,53 @@ pub(crate) mod tests {
         Packages { manager: PackageManager::Apt, can_hold: true, packages }
     }
 
-    const V16: Version = Version::new(3, 5, 16);
+    const V3_5_16: Version = Version::new(3, 5, 16);
 
     #[test]
-    fn a_packages_version_names_its_release() {
-        for (version, wanted) in [
-            ("3.5.16-4", Some(V16)),
-            ("2:3.5.16+dfsg-1ubuntu0.24.04.1", Some(V16)),
-            ("3.5.16-1.fc41", Some(V16)),
+    fn parses_the_release_from_a_package_version() {
+        for (version, expected) in [
+            ("3.5.16-4", Some(V3_5_16)),
+            ("2:3.5.16+dfsg-1ubuntu0.24.04.1", Some(V3_5_16)),
+            ("3.5.16-1.fc41", Some(V3_5_16)),
             ("3.4.23-4+b4", Some(Version::new(3, 4, 23))),
             ("3.5.16~rc1-1", None),
             ("3.5.16^20260101git-1", None),
             ("3.5-1", None),
             ("", None),
         ] {
-            assert_eq!(release(version), wanted, "{version}");
+            assert_eq!(parse_release(version), expected, "{version}");
         }
     }
 
     #[test]
-    fn server_and_client_are_taken_in_one_release() {
+    fn server_and_client_packages_must_have_the_same_release() {
         let offers = ["3.5.30-2", "3.5.16-4", "3.4.23-4+b4"];
-        let both = apt(vec![package("etcd-server", None, &offers), package("etcd-client", None, &offers[1..])]);
-        let pins = both.of(V16).expect("offered");
-        let shown: Vec<String> = pins.iter().map(|pin| format!("{}={}", pin.name, pin.version)).collect();
-        assert_eq!(shown, ["etcd-server=3.5.16-4", "etcd-client=3.5.16-4"]);
-        assert_eq!(both.of(Version::new(3, 5, 30)), None, "the client is missing");
-        assert_eq!(both.releases(), [V16], "3.4 is not installed");
-        let one = apt(vec![package("etcd", None, &["3.5.16-1"]), package("etcd-client", None, &["3.5.15-1"])]);
-        assert_eq!(one.of(V16).expect("offered").len(), 1);
+        let split_packages =
+            apt(vec![package("etcd-server", None, &offers), package("etcd-client", None, &offers[1..])]);
+        let pins = split_packages.for_release(V3_5_16).expect("offered");
+        let specs: Vec<String> = pins.iter().map(|pin| format!("{}={}", pin.name, pin.version)).collect();
+        assert_eq!(specs, ["etcd-server=3.5.16-4", "etcd-client=3.5.16-4"]);
+        assert_eq!(split_packages.for_release(Version::new(3, 5, 30)), None, "the client is missing");
+        assert_eq!(split_packages.releases(), [V3_5_16], "3.4 is not installed");
+        let single_package =
+            apt(vec![package("etcd", None, &["3.5.16-1"]), package("etcd-client", None, &["3.5.15-1"])]);
+        assert_eq!(single_package.for_release(V3_5_16).expect("offered").len(), 1);
     }
 
     #[test]
-    fn what_is_installed_counts_though_nobody_offers_it_any_more() {
-        let there = apt(vec![package("etcd", Some("3.5.16-1"), &["3.5.30-1"])]);
-        assert_eq!(there.of(V16).expect("there")[0].installed.as_deref(), Some("3.5.16-1"));
-        assert_eq!(there.releases(), [Version::new(3, 5, 30), V16]);
+    fn installed_package_counts_even_if_no_longer_offered() {
+        let packages = apt(vec![package("etcd", Some("3.5.16-1"), &["3.5.30-1"])]);
+        assert_eq!(packages.for_release(V3_5_16).expect("there")[0].installed.as_deref(), Some("3.5.16-1"));
+        assert_eq!(packages.releases(), [Version::new(3, 5, 30), V3_5_16]);
     }
 
     #[test]
-    fn hosts_share_what_all_of_them_offer() {
-        let one = apt(vec![package("etcd", None, &["3.5.30-1", "3.5.16-1"])]);
-        let other = Packages { manager: PackageManager::Dnf, ..apt(vec![package("etcd", None, &["3.5.16-1.fc41"])]) };
-        assert_eq!(shared_releases([Some(&one), Some(&other)]), [V16]);
-        assert_eq!(shared_releases([Some(&one), None]), []);
+    fn shared_releases_are_those_that_all_hosts_offer() {
+        let apt_host = apt(vec![package("etcd", None, &["3.5.30-1", "3.5.16-1"])]);
+        let dnf_host =
+            Packages { manager: PackageManager::Dnf, ..apt(vec![package("etcd", None, &["3.5.16-1.fc41"])]) };
+        assert_eq!(shared_releases([Some(&apt_host), Some(&dnf_host)]), [V3_5_16]);
+        assert_eq!(shared_releases([Some(&apt_host), None]), []);
         assert_eq!(shared_releases([]), []);
     }
 }

@@ -52,7 +52,7 @@ impl PatroniNode {
 pub const LOGIN_FIX: &str = "Upgrade Patroni to 3.3.9, 4.0.8, 4.1.1 or later";
 
 /// The names of `nodes` with their versions.
-pub fn listed<'a>(nodes: impl IntoIterator<Item = &'a PatroniNode>) -> String {
+pub fn describe_nodes<'a>(nodes: impl IntoIterator<Item = &'a PatroniNode>) -> String {
     let describe = |PatroniNode { name, version }: &PatroniNode| match version {
         Some(version) => format!("{name} (Patroni {version})"),
         None => format!("{name} (unknown Patroni version)"),
@@ -71,16 +71,16 @@ pub fn etcd_requires_login(etcd: Version) -> bool {
 
 /// For how long writes of a cluster may stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Gap {
+pub enum WriteOutage {
     /// Seconds, as a client has to reckon with.
     Seconds(u32),
     /// They do not come back.
-    ForGood,
+    Permanent,
 }
 
-impl Gap {
+impl WriteOutage {
     /// Another member takes the lead: an election timeout at most, and what a slow disk adds.
-    pub const HANDOVER: Self = Self::Seconds(2);
+    pub const LEADER_TRANSFER: Self = Self::Seconds(2);
 }
 
 impl PatroniScope {
@@ -96,30 +96,30 @@ impl PatroniScope {
     }
 
     /// What it makes of a gap in writes of so many seconds; none if it does not notice.
-    pub fn suffers(&self, gap: u32) -> Option<String> {
+    pub fn outage_warning(&self, seconds: u32) -> Option<String> {
         let Self { scope, retry_timeout, failsafe_mode, .. } = self;
-        if gap < *retry_timeout {
+        if seconds < *retry_timeout {
             return None;
         }
-        let then = if *failsafe_mode {
+        let consequence = if *failsafe_mode {
             "its primary keeps running only while it can reach all replicas (failsafe_mode)"
         } else {
             "its primary will be demoted, and PostgreSQL will reject writes until etcd accepts them again"
         };
         let (name, group) = (self.name(), self.group.map(|group| format!(" --group {group}")).unwrap_or_default());
         Some(format!(
-            "Patroni cluster {name} waits {retry_timeout} s for etcd, but writes may stop for {gap} s: {then}. \
+            "Patroni cluster {name} waits {retry_timeout} s for etcd, but writes may stop for {seconds} s: {consequence}. \
              To prevent a demotion, run `patronictl pause {scope}{group}` first."
         ))
     }
 }
 
 /// What one has to know before writes of a cluster stop for `gap`.
-pub fn warnings(scopes: &[PatroniScope], gap: Gap) -> Vec<String> {
-    match gap {
-        Gap::Seconds(gap) => scopes.iter().filter_map(|scope| scope.suffers(gap)).collect(),
-        Gap::ForGood if scopes.is_empty() => Vec::new(),
-        Gap::ForGood => {
+pub fn outage_warnings(scopes: &[PatroniScope], outage: WriteOutage) -> Vec<String> {
+    match outage {
+        WriteOutage::Seconds(outage) => scopes.iter().filter_map(|scope| scope.outage_warning(outage)).collect(),
+        WriteOutage::Permanent if scopes.is_empty() => Vec::new(),
+        WriteOutage::Permanent => {
             let names: Vec<String> = scopes.iter().map(PatroniScope::name).collect();
             vec![format!(
                 "Patroni stores the state of {} in this cluster. Without it, PostgreSQL has no primary.",
@@ -147,23 +147,25 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_shorter_than_the_retries_is_not_noticed() {
-        assert_eq!(scope(10, false).suffers(9), None);
+    fn no_patroni_warning_for_an_outage_below_retry_timeout() {
+        assert_eq!(scope(10, false).outage_warning(9), None);
         assert!(
-            scope(10, false).suffers(10).is_some_and(|w| w.contains("demoted") && w.contains("patronictl pause pg"))
+            scope(10, false)
+                .outage_warning(10)
+                .is_some_and(|w| w.contains("demoted") && w.contains("patronictl pause pg"))
         );
-        assert!(scope(10, true).suffers(12).is_some_and(|w| w.contains("failsafe_mode")));
+        assert!(scope(10, true).outage_warning(12).is_some_and(|w| w.contains("failsafe_mode")));
     }
 
     #[test]
-    fn what_ends_for_good_is_said_once_for_all() {
-        assert_eq!(warnings(&[scope(10, false), scope(3, false)], Gap::Seconds(5)).len(), 1);
-        assert_eq!(warnings(&[scope(10, false), scope(3, false)], Gap::ForGood).len(), 1);
-        assert!(warnings(&[], Gap::ForGood).is_empty());
+    fn permanent_outage_gives_one_warning_for_all_scopes() {
+        assert_eq!(outage_warnings(&[scope(10, false), scope(3, false)], WriteOutage::Seconds(5)).len(), 1);
+        assert_eq!(outage_warnings(&[scope(10, false), scope(3, false)], WriteOutage::Permanent).len(), 1);
+        assert!(outage_warnings(&[], WriteOutage::Permanent).is_empty());
     }
 
     #[test]
-    fn the_login_requirement_starts_with_a_patch_release_of_each_line() {
+    fn login_requirement_starts_at_a_patch_of_each_minor_version() {
         let skips = |text: &str| PatroniNode { name: "pg1".into(), version: text.parse().ok() }.skips_login();
         assert_eq!(["3.0.2", "3.3.8", "4.0.7", "4.1.0"].map(skips), [true; 4]);
         assert_eq!(["3.3.9", "4.0.8", "4.1.1", "4.2.0", "unknown"].map(skips), [false; 5]);
@@ -174,7 +176,7 @@ mod tests {
 
     #[test]
     fn a_warning_names_the_citus_group() {
-        let warning = PatroniScope { group: Some(2), ..scope(10, false) }.suffers(10).expect("a warning");
+        let warning = PatroniScope { group: Some(2), ..scope(10, false) }.outage_warning(10).expect("a warning");
         assert!(
             warning.contains("pg (Citus group 2)") && warning.contains("`patronictl pause pg --group 2`"),
             "{warning}"

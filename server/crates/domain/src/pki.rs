@@ -231,8 +231,8 @@ mod tests {
     fn a_certificate_is_expiring_in_its_last_30_days() {
         let day = |number: i64| Timestamp(number * DAY_MILLIS);
         let info = CertificateInfo { not_before: day(10), not_after: day(100), ..CertificateInfo::default() };
-        let seen = [9, 10, 69, 70, 100, 101].map(|number| info.validity(day(number)));
+        let validities = [9, 10, 69, 70, 100, 101].map(|number| info.validity(day(number)));
         use Validity::{Expired, Expiring, NotYetValid, Valid};
-        assert_eq!(seen, [NotYetValid, Valid, Valid, Expiring, Expiring, Expired]);
+        assert_eq!(validities, [NotYetValid, Valid, Valid, Expiring, Expiring, Expired]);
     }
 }

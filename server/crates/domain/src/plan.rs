@@ -38,7 +38,8 @@ pub struct Check {
     /// The result. Included in the plan digest.
     pub verdict: Verdict,
     /// The observed value, such as "x86_64". Not included in the plan digest, because measurements vary.
-    pub answer: String,
+    #[serde(rename = "answer")]
+    pub message: String,
     /// The suggested fix; empty if the check passed.
     pub advice: String,
 }
@@ -49,11 +50,11 @@ impl Check {
         name: impl Into<String>,
         subject: impl Into<String>,
         verdict: Verdict,
-        answer: impl Into<String>,
+        message: impl Into<String>,
         advice: impl Into<String>,
     ) -> Self {
         let advice = if verdict == Verdict::Pass { String::new() } else { advice.into() };
-        Self { name: name.into(), subject: subject.into(), verdict, answer: answer.into(), advice }
+        Self { name: name.into(), subject: subject.into(), verdict, message: message.into(), advice }
     }
 }
 
@@ -97,7 +98,8 @@ pub enum EffectView {
     /// An update of the console's own records.
     Record {
         /// Description of the update.
-        what: String,
+        #[serde(rename = "what")]
+        description: String,
     },
 }
 
@@ -125,7 +127,8 @@ struct FlatEffect {
     #[serde(default)]
     deadline_seconds: u32,
     #[serde(default)]
-    what: String,
+    #[serde(rename = "what")]
+    description: String,
 }
 
 #[derive(Deserialize)]
@@ -141,14 +144,24 @@ enum EffectKind {
 impl From<FlatEffect> for EffectView {
     fn from(flat: FlatEffect) -> Self {
         let FlatEffect {
-            host, command, unless, path, ownership, diff, call, condition, deadline_seconds, what, ..
+            host,
+            command,
+            unless,
+            path,
+            ownership,
+            diff,
+            call,
+            condition,
+            deadline_seconds,
+            description: what,
+            ..
         } = flat;
         match flat.effect {
             EffectKind::Run => Self::Run { host, command, unless },
             EffectKind::PutFile => Self::PutFile { host, path, ownership, diff },
             EffectKind::Etcd => Self::Etcd { call },
             EffectKind::Wait => Self::Wait { condition, deadline_seconds },
-            EffectKind::Record => Self::Record { what },
+            EffectKind::Record => Self::Record { description: what },
         }
     }
 }
@@ -179,11 +192,13 @@ pub enum DiffChange {
 /// A confirmation prompt before a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Question {
+#[cfg_attr(feature = "openapi", schema(as = Question))]
+pub struct Confirmation {
     /// Button label, such as "Open to clients".
     pub label: String,
     /// The current state and the effect of continuing.
-    pub sentence: String,
+    #[serde(rename = "sentence")]
+    pub prompt: String,
 }
 
 /// A step of a plan.
@@ -206,7 +221,8 @@ pub struct PlanStep {
     pub skippable: bool,
     /// The confirmation required before the step starts; null if it starts automatically.
     #[serde(default)]
-    pub waits: Option<Question>,
+    #[serde(rename = "waits")]
+    pub confirmation: Option<Confirmation>,
 }
 
 /// A plan, as returned by `POST /plans`.
@@ -244,7 +260,8 @@ pub struct PlanView {
     /// Whether the two-person rule applies, so that a start request creates an approval request. Not included in the
     /// plan digest.
     #[serde(default)]
-    pub second_person: bool,
+    #[serde(rename = "second_person")]
+    pub needs_approval: bool,
 }
 
 impl OperationClass {
@@ -259,7 +276,7 @@ impl OperationClass {
 
 impl PlanView {
     /// Whether it may be started as far as checks go.
-    pub fn startable(&self) -> bool {
+    pub fn can_start(&self) -> bool {
         self.checks.iter().all(|check| check.verdict != Verdict::Fail)
     }
 }

@@ -2,33 +2,33 @@
 //! out. Gathering facts lives in `remote::facts`, pairwise ports in `remote::ports`. What lies and listens where an etcd
 //! would go is judged in `place`, the wishes of an install in `install`, the network in `reach`.
 
+mod conflicts;
+mod connectivity;
 mod install;
-mod place;
-mod reach;
 #[cfg(test)]
 pub(crate) mod sample;
 mod source;
 
+pub use connectivity::{client_port_check, forwarding_check, port_check};
 pub use install::install_checks;
-pub use reach::{client_port_check, forwarding_check, port_check};
 
 use crate::{
-    host::{DiskLatency, HostFacts, HostSummary, Trust, USUAL_DATA_DIR, USUAL_PORTS},
+    host::{DEFAULT_DATA_DIR, DEFAULT_PORTS, DiskLatency, HostFacts, HostSummary, Trust},
     install::Footprint,
     plan::{Check, Verdict},
 };
 
 /// Least free bytes in the data directory's file system.
-pub const DATA_FREE_MIN: u64 = 1 << 30;
+pub const MIN_DATA_FREE_BYTES: u64 = 1 << 30;
 /// Least free bytes where binaries go (three binaries of ≤ 30 MB and the archive beside them).
-pub const BIN_FREE_MIN: u64 = 200 << 20;
+pub const MIN_BIN_FREE_BYTES: u64 = 200 << 20;
 /// etcd warns when clocks differ by more than a second (rafthttp's probing); half of it leaves room.
-pub const CLOCK_OFFSET_MAX_MILLIS: i64 = 500;
+pub const MAX_CLOCK_OFFSET_MILLIS: i64 = 500;
 /// etcd's hardware guide wants the 99th percentile of WAL fsync below 10 ms; a mean above it is slow for sure.
 pub const DISK_SLOW_MICROS: u32 = 10_000;
 
-fn check(name: &str, subject: &str, verdict: Verdict, answer: impl Into<String>, advice: &str) -> Check {
-    Check::new(name, subject, verdict, answer, advice)
+fn check(name: &str, subject: &str, verdict: Verdict, message: impl Into<String>, advice: &str) -> Check {
+    Check::new(name, subject, verdict, message, advice)
 }
 
 fn pass_or(ok: bool, otherwise: Verdict) -> Verdict {
@@ -42,7 +42,7 @@ pub fn host_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
     let mut checks = machine_checks(host, facts);
     checks.extend(facts.disk.as_ref().map(|disk| disk_check(&host.name, disk)));
     if host.operation.is_none() && host.cluster.is_none() {
-        checks.extend(place::checks(&host.name, facts, &Footprint::new(USUAL_DATA_DIR), USUAL_PORTS));
+        checks.extend(conflicts::checks(&host.name, facts, &Footprint::new(DEFAULT_DATA_DIR), DEFAULT_PORTS));
     }
     checks
 }
@@ -81,11 +81,11 @@ fn machine_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
             facts.systemd.map_or("not running as PID 1".to_owned(), |v| format!("systemd {v}")),
             "The console runs etcd as a systemd unit; select a host with systemd",
         ),
-        selinux(name, facts),
+        selinux_check(name, facts),
         check(
             "clock",
             name,
-            pass_or(facts.clock_offset_millis.abs() <= CLOCK_OFFSET_MAX_MILLIS, Verdict::Warn),
+            pass_or(facts.clock_offset_millis.abs() <= MAX_CLOCK_OFFSET_MILLIS, Verdict::Warn),
             format!("{} ms offset from the console", facts.clock_offset_millis),
             "Synchronize the clock with chrony or systemd-timesyncd. etcd warns about offsets above one \
              second, which affect leases and logs",
@@ -94,30 +94,30 @@ fn machine_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
             "memory",
             name,
             pass_or(facts.memory.0 >= 1 << 30, Verdict::Warn),
-            mib(facts.memory.0),
+            format_mib(facts.memory.0),
             "etcd needs at least 2 GiB, except for testing",
         ),
     ]
 }
 
-fn selinux(name: &str, facts: &HostFacts) -> Check {
+fn selinux_check(name: &str, facts: &HostFacts) -> Check {
     let config = match facts.selinux_config.as_str() {
         "" => String::new(),
-        word => format!(", {word} in /etc/selinux/config"),
+        mode => format!(", {mode} in /etc/selinux/config"),
     };
-    let (verdict, answer) = match facts.selinux.to_ascii_lowercase().as_str() {
+    let (verdict, message) = match facts.selinux.to_ascii_lowercase().as_str() {
         "enforcing" => (Verdict::Fail, format!("enforcing{config}")),
         "permissive" => (Verdict::Warn, format!("permissive{config}")),
         _ if facts.selinux_config.eq_ignore_ascii_case("enforcing") => {
             (Verdict::Warn, format!("currently {}{config}: it will be enforcing after a reboot", facts.selinux))
         }
-        word => (Verdict::Pass, format!("{word}{config}")),
+        mode => (Verdict::Pass, format!("{mode}{config}")),
     };
     check(
         "selinux",
         name,
         verdict,
-        answer,
+        message,
         "Disable SELinux: set SELINUX=disabled in /etc/selinux/config and reboot. The console never changes \
          this setting",
     )
@@ -141,7 +141,7 @@ fn disk_check(name: &str, disk: &DiskLatency) -> Check {
     )
 }
 
-fn mib(bytes: u64) -> String {
+fn format_mib(bytes: u64) -> String {
     format!("{} MiB", bytes >> 20)
 }
 
@@ -153,11 +153,11 @@ mod tests {
     };
 
     #[test]
-    fn selinux_that_returns_at_reboot_is_warned_about() {
-        let mut f = facts();
-        f.selinux = "Disabled".into();
-        f.selinux_config = "enforcing".into();
-        let found = host_checks(&host(), &f).into_iter().find(|c| c.name == "selinux").expect("check");
-        assert_eq!(found.verdict, Verdict::Warn);
+    fn warns_if_selinux_will_enforce_after_a_reboot() {
+        let mut host_facts = facts();
+        host_facts.selinux = "Disabled".into();
+        host_facts.selinux_config = "enforcing".into();
+        let selinux = host_checks(&host(), &host_facts).into_iter().find(|c| c.name == "selinux").expect("check");
+        assert_eq!(selinux.verdict, Verdict::Warn);
     }
 }

@@ -3,7 +3,7 @@
 
 mod change;
 
-pub use change::{Change, QuorumVerdict, Roster, Standing};
+pub use change::{MemberState, MembershipChange, QuorumVerdict, Roster};
 
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +26,7 @@ pub struct Tolerance {
 
 impl Tolerance {
     /// Of `voters` configured, `healthy` answer.
-    pub fn of(voters: usize, healthy: usize) -> Self {
+    pub fn new(voters: usize, healthy: usize) -> Self {
         Self { voters, healthy: healthy.min(voters), quorum: quorum(voters) }
     }
 
@@ -41,7 +41,7 @@ impl Tolerance {
     }
 
     /// What an install of `voters` members is worth saying about: even counts and fewer than three.
-    pub fn advice(voters: usize) -> Option<String> {
+    pub fn size_advice(voters: usize) -> Option<String> {
         match voters {
             0 => Some("A cluster needs at least one member".into()),
             1 => Some(
@@ -54,7 +54,7 @@ impl Tolerance {
                 "{n} members tolerate no more failures than {} members ({}), and every write needs one more \
                  vote. Use an odd number.",
                 n - 1,
-                Self::of(n, n).can_lose()
+                Self::new(n, n).can_lose()
             )),
             n if n > 7 => Some(format!("{n} voters slow down every write; etcd recommends at most seven.")),
             _ => None,
@@ -69,19 +69,19 @@ mod tests {
 
     #[test]
     fn three_of_three_can_lose_one_and_two_of_three_none() {
-        assert_eq!(Tolerance::of(3, 3).can_lose(), 1);
-        assert_eq!((Tolerance::of(3, 2).can_lose(), Tolerance::of(3, 2).has_quorum()), (0, true));
-        assert!(!Tolerance::of(3, 1).has_quorum());
-        assert!(!Tolerance::of(0, 0).has_quorum());
+        assert_eq!(Tolerance::new(3, 3).can_lose(), 1);
+        assert_eq!((Tolerance::new(3, 2).can_lose(), Tolerance::new(3, 2).has_quorum()), (0, true));
+        assert!(!Tolerance::new(3, 1).has_quorum());
+        assert!(!Tolerance::new(0, 0).has_quorum());
     }
 
     #[test]
-    fn advice_names_even_and_tiny_clusters_only() {
-        let advised: Vec<usize> = (0..10).filter(|&n| Tolerance::advice(n).is_some()).collect();
+    fn size_advice_covers_even_small_and_large_clusters() {
+        let advised: Vec<usize> = (0..10).filter(|&n| Tolerance::size_advice(n).is_some()).collect();
         assert_eq!(advised, [0, 1, 2, 4, 6, 8, 9]);
         let even = "6 members tolerate no more failures than 5 members (2), and every write needs one more vote. Use an \
          odd number.";
-        assert_eq!(Tolerance::advice(6).as_deref(), Some(even));
+        assert_eq!(Tolerance::size_advice(6).as_deref(), Some(even));
     }
 
     proptest! {
@@ -92,11 +92,11 @@ mod tests {
         }
 
         #[test]
-        fn losing_what_can_be_lost_keeps_quorum_and_one_more_does_not(voters in 1usize..20, healthy in 0usize..20) {
-            let now = Tolerance::of(voters, healthy);
-            prop_assume!(now.has_quorum());
-            prop_assert!(Tolerance::of(voters, now.healthy - now.can_lose()).has_quorum());
-            prop_assert!(!Tolerance::of(voters, now.healthy - now.can_lose() - 1).has_quorum());
+        fn can_lose_is_the_exact_number_of_tolerated_failures(voters in 1usize..20, healthy in 0usize..20) {
+            let tolerance = Tolerance::new(voters, healthy);
+            prop_assume!(tolerance.has_quorum());
+            prop_assert!(Tolerance::new(voters, tolerance.healthy - tolerance.can_lose()).has_quorum());
+            prop_assert!(!Tolerance::new(voters, tolerance.healthy - tolerance.can_lose() - 1).has_quorum());
         }
     }
 }

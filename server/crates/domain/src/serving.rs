@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 /// The console's public URL and TLS certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Serving {
+#[cfg_attr(feature = "openapi", schema(as = Serving))]
+pub struct ServingInfo {
     /// The public URL.
     pub url: String,
     /// The certificate that the console serves; null if it serves plain HTTP (on loopback or behind a proxy).

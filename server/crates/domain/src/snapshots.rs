@@ -3,32 +3,34 @@
 
 mod cursor;
 mod health;
-mod marks;
 mod opened;
 mod restore;
 mod retention;
+mod revision_bump;
 mod schedule;
 mod survivors;
 mod vault;
 
 pub use cursor::SnapshotCursor;
 pub use health::BackupHealth;
-pub use marks::{of_this_history, reckon_bump};
-pub use opened::{OpenedSnapshot, OpeningPhase, TakeKeys};
-pub use restore::{Bump, RescueParams, RescueWay, RestoreInPlaceParams, RestoreNewParams, ReturnParams};
-pub use retention::{Kept, Retention};
+pub use opened::{ExtractKeysRequest, OpenedSnapshot, OpeningPhase};
+pub use restore::{
+    RecoverySource, RescueParams, RestoreInPlaceParams, RestoreNewParams, RevertRestoreParams, RevisionBump,
+};
+pub use retention::{Retention, RetentionCandidate};
+pub use revision_bump::{calculate_bump, current_history};
 pub use schedule::{NewSchedule, NextRun, Schedule};
 pub use survivors::{
-    LogEnd, LogPosition, MembershipDifference, Presence, Remains, Survivor, Survivors, WayOut, comes_back, rank,
-    ways_out,
+    LogPosition, MembershipDifference, RecoveryOption, SurvivingData, Survivor, SurvivorState, SurvivorSummary,
+    WalState, rank_survivors, recovery_options, restart_advice,
 };
-pub use vault::{NewVault, S3Credentials, Vault, VaultPlace};
+pub use vault::{NewVault, S3Credentials, Vault, VaultLocation};
 
 use crate::{
     ids::{ClusterId, DrillId, HostId, OperationId, ScheduleId, SnapshotId, VaultId},
+    json_u64::JsonU64,
     time::Timestamp,
     version::Version,
-    wide::Wide,
 };
 use serde::{Deserialize, Serialize};
 
@@ -60,8 +62,8 @@ impl SnapshotState {
     }
 
     /// Reads the stored word.
-    pub fn parse(word: &str) -> Option<Self> {
-        [Self::Taking, Self::Good, Self::Failed].into_iter().find(|state| state.as_str() == word)
+    pub fn parse(name: &str) -> Option<Self> {
+        [Self::Taking, Self::Good, Self::Failed].into_iter().find(|state| state.as_str() == name)
     }
 }
 
@@ -69,9 +71,11 @@ impl SnapshotState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "from")]
-pub enum Origin {
+#[cfg_attr(feature = "openapi", schema(as = Origin))]
+pub enum SnapshotOrigin {
     /// Taken manually by a user or a script.
-    Asked,
+    #[serde(rename = "asked")]
+    Manual,
     /// Taken by a schedule.
     Schedule {
         /// The schedule.
@@ -89,9 +93,10 @@ pub enum Origin {
 /// A summary of a snapshot's keys at its revision, used to verify a restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Content {
+#[cfg_attr(feature = "openapi", schema(as = Content))]
+pub struct ContentSummary {
     /// Number of live keys.
-    pub keys: Wide,
+    pub keys: JsonU64,
     /// Hex SHA-256 of all live keys in order. Each contributes the key length (u32, little endian), the key, the value
     /// length (u32), the value and its `mod_revision` (i64).
     pub digest: String,
@@ -123,7 +128,7 @@ pub struct Snapshot {
     /// Who requested the snapshot.
     pub actor: String,
     /// Origin.
-    pub origin: Origin,
+    pub origin: SnapshotOrigin,
     /// Name of the source member; empty for an upload.
     pub member: String,
     /// etcd's cluster ID in hex; empty if unknown.
@@ -132,16 +137,17 @@ pub struct Snapshot {
     /// the database, such as `3.6.0`. Null if none is recorded.
     pub version: Option<Version>,
     /// The snapshot's revision; null until it has been read.
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
     /// Bytes received so far.
-    pub bytes: Wide,
+    pub bytes: JsonU64,
     /// Total size in bytes, as etcd reported it at the start.
-    pub expected: Wide,
+    pub expected: JsonU64,
     /// Hex SHA-256 of the database, including etcd's trailing checksum if present; empty until the snapshot is
     /// complete.
     pub sha256: String,
     /// Whether the file ends with a valid etcd checksum; null if it has none, as in a copied database file.
-    pub sealed_by_etcd: Option<bool>,
+    #[serde(rename = "sealed_by_etcd")]
+    pub etcd_checksum_valid: Option<bool>,
     /// The etcd alarms (`NOSPACE`, `CORRUPT`) that a cluster restored from this snapshot inherits; null if unknown.
     #[serde(default)]
     pub alarms: Option<Vec<String>>,
@@ -149,7 +155,7 @@ pub struct Snapshot {
     #[serde(default)]
     pub omits_v2_data: bool,
     /// Key count and checksum, once the snapshot has been verified.
-    pub content: Option<Content>,
+    pub content: Option<ContentSummary>,
     /// Whether the stored file is encrypted.
     pub encrypted: bool,
     /// The console has no identity to decrypt the snapshot, so it can only be downloaded.
@@ -157,7 +163,8 @@ pub struct Snapshot {
     pub locked: bool,
     /// etcd could not restore the snapshot or start from it. `problem` contains etcd's error.
     #[serde(default)]
-    pub refused: bool,
+    #[serde(rename = "refused")]
+    pub rejected_by_etcd: bool,
     /// Whether the snapshot is protected from retention and deletion.
     pub protected: bool,
     /// The error, or why the snapshot could not be verified; otherwise empty.
@@ -166,7 +173,7 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// The cluster in which one needs a role to see it or to do something with it; none where the role in the console counts.
-    pub fn whose(&self) -> Option<&ClusterId> {
+    pub fn owning_cluster(&self) -> Option<&ClusterId> {
         self.cluster.as_ref().or(self.roles_of.as_ref())
     }
 
@@ -176,21 +183,21 @@ impl Snapshot {
     }
 
     /// Why the console cannot read what is in it, in words; none if it can.
-    pub fn unreadable(&self) -> Option<String> {
+    pub fn unreadable_reason(&self) -> Option<String> {
         match self.is_good() {
-            true => self.locked.then(|| LOCKED.to_owned()),
+            true => self.locked.then(|| NO_IDENTITY_ERROR.to_owned()),
             false if self.problem.is_empty() => Some("the snapshot is incomplete".to_owned()),
             false => Some(self.problem.clone()),
         }
     }
 
     /// Why nothing is restored from it, in words; none if it can be.
-    pub fn unusable(&self) -> Option<String> {
-        self.unreadable().or_else(|| self.refused.then(|| self.problem.clone()))
+    pub fn unusable_reason(&self) -> Option<String> {
+        self.unreadable_reason().or_else(|| self.rejected_by_etcd.then(|| self.problem.clone()))
     }
 
     /// Which etcd it is of, for people: `3.5.16`, or `3.6` where only the line is known. None where nothing is.
-    pub fn etcd(&self) -> Option<String> {
+    pub fn version_label(&self) -> Option<String> {
         let version = self.version?;
         Some(if version.patch > 0 { version.to_string() } else { format!("{}.{}", version.major, version.minor) })
     }
@@ -206,12 +213,12 @@ impl Snapshot {
 
     /// When it was taken; none of a file that somebody brought, whose `at` only says when that came.
     pub fn taken_at(&self) -> Option<Timestamp> {
-        (self.origin != Origin::Upload).then_some(self.at)
+        (self.origin != SnapshotOrigin::Upload).then_some(self.at)
     }
 }
 
 /// Why nothing but a download becomes of an encrypted one.
-const LOCKED: &str = "the snapshot is encrypted, and the console has no identity to decrypt it: add the age identity to its \
+const NO_IDENTITY_ERROR: &str = "the snapshot is encrypted, and the console has no identity to decrypt it: add the age identity to its \
      backup storage first";
 
 /// The JSON manifest stored next to a snapshot, so that the snapshot can be used without the console.
@@ -239,7 +246,8 @@ pub struct MemberFiles {
 /// The manifest and configuration files stored next to a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Bundle {
+#[cfg_attr(feature = "openapi", schema(as = Bundle))]
+pub struct SnapshotBundle {
     /// The manifest; null if it is missing.
     pub manifest: Option<Manifest>,
     /// The members' configuration files; empty for an upload.
@@ -275,9 +283,9 @@ pub struct Drill {
     /// End time; null while the drill is running.
     pub ended_at: Option<Timestamp>,
     /// Recovery time in milliseconds, from reading the backup storage until etcd responds.
-    pub recovered_millis: Option<Wide>,
+    pub recovered_millis: Option<JsonU64>,
     /// Key count and checksum of the restored etcd.
-    pub content: Option<Content>,
+    pub content: Option<ContentSummary>,
     /// Error message; empty while the drill is running or if it passed.
     pub problem: String,
     /// Who requested the drill.
@@ -287,7 +295,8 @@ pub struct Drill {
     /// The host's name, retained after the host is removed; empty for the console's machine.
     pub host_name: String,
     /// Leftovers of the drill may remain on the host. They are removed when the host is reachable.
-    pub left: bool,
+    #[serde(rename = "left")]
+    pub needs_cleanup: bool,
     /// Whether the drill was cancelled before it produced a result.
     pub cancelled: bool,
 }

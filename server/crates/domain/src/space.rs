@@ -2,7 +2,7 @@
 
 use crate::{
     ids::{ClusterId, MemberId},
-    wide::Wide,
+    json_u64::JsonU64,
 };
 use serde::{Deserialize, Serialize};
 
@@ -18,10 +18,10 @@ pub struct CompactParams {
     pub cluster: ClusterId,
     /// Number of recent revisions to keep; 1000 if omitted. Ignored if `revision` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub keep_revisions: Option<Wide>,
+    pub keep_revisions: Option<JsonU64>,
     /// The oldest revision that stays readable; calculated from `keep_revisions` if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
 }
 
 /// Parameters of `defragment`.
@@ -97,7 +97,7 @@ pub struct MemberHash {
     /// Hash of the key-value store, as `etcdctl endpoint hashkv` prints it. Null if the member returned none.
     pub hash: Option<u32>,
     /// The revision at which the hashed history begins; 0 if it was never compacted.
-    pub compact_revision: Wide,
+    pub compact_revision: JsonU64,
     /// Why there is no hash; otherwise empty.
     pub error: String,
     /// The member has applied the raft log, but does not have the revision that the other members have.
@@ -108,7 +108,7 @@ pub struct MemberHash {
 
 impl MemberHash {
     /// Equal for members with the same data; none if the data is unknown.
-    fn state(&self) -> Option<(Option<u32>, Wide)> {
+    fn state(&self) -> Option<(Option<u32>, JsonU64)> {
         (self.hash.is_some() || self.lacks_revision).then_some((self.hash, self.compact_revision))
     }
 }
@@ -118,7 +118,7 @@ impl MemberHash {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConsistencyReport {
     /// The compared revision.
-    pub revision: Wide,
+    pub revision: JsonU64,
     /// The result.
     pub verdict: ConsistencyVerdict,
     /// The voting members, by name.
@@ -127,13 +127,13 @@ pub struct ConsistencyReport {
 
 impl ConsistencyReport {
     /// Compares the hashes of all voting members, and marks those that differ from the majority.
-    pub fn compare(revision: Wide, mut members: Vec<MemberHash>) -> Self {
+    pub fn compare(revision: JsonU64, mut members: Vec<MemberHash>) -> Self {
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let states: Vec<_> = members.iter().filter_map(MemberHash::state).collect();
         let votes = |state| states.iter().filter(|other| **other == state).count();
         let majority = states.iter().copied().find(|state| state.0.is_some() && votes(*state) > members.len() / 2);
         for member in &mut members {
-            member.differs = majority.zip(member.state()).is_some_and(|(majority, own)| own != majority);
+            member.differs = majority.zip(member.state()).is_some_and(|(majority, state)| state != majority);
         }
         let verdict = match (states.windows(2).all(|pair| pair[0] == pair[1]), majority) {
             (true, Some(_)) if states.len() == members.len() => ConsistencyVerdict::Consistent,
@@ -158,14 +158,16 @@ impl ConsistencyReport {
 
     /// The result as one sentence, without a final period.
     pub fn summary(&self) -> String {
-        let at = self.revision;
+        let revision = self.revision;
         match self.verdict {
-            ConsistencyVerdict::Consistent => format!("All voting members have the same hash at revision {at}"),
+            ConsistencyVerdict::Consistent => format!("All voting members have the same hash at revision {revision}"),
             ConsistencyVerdict::Diverged => {
                 let names: Vec<&str> = self.differing().map(|member| member.name.as_str()).collect();
-                format!("The data of {} differs from the majority's at revision {at}", names.join(", "))
+                format!("The data of {} differs from the majority's at revision {revision}", names.join(", "))
             }
-            ConsistencyVerdict::NoMajority => format!("The hashes differ at revision {at}, and none has a majority"),
+            ConsistencyVerdict::NoMajority => {
+                format!("The hashes differ at revision {revision}, and none has a majority")
+            }
             ConsistencyVerdict::Incomplete => {
                 let failed = self.members.iter().filter(|member| member.hash.is_none());
                 let failed: Vec<String> = failed.map(|member| format!("{}: {}", member.name, member.error)).collect();
@@ -185,12 +187,12 @@ mod tests {
             id: MemberId(id),
             name: format!("m{id}"),
             hash: Some(hash).filter(|hash| ![0, 9].contains(hash)),
-            compact_revision: Wide(0),
+            compact_revision: JsonU64(0),
             error: String::new(),
             lacks_revision: hash == 9,
             differs: false,
         };
-        let report = ConsistencyReport::compare(Wide(7), (1..).zip(hashes).map(member).collect());
+        let report = ConsistencyReport::compare(JsonU64(7), (1..).zip(hashes).map(member).collect());
         (report.verdict, report.differing().map(|member| member.id.0).collect())
     }
 

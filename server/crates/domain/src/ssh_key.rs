@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 /// An SSH public key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct PublicHalf {
+#[cfg_attr(feature = "openapi", schema(as = PublicHalf))]
+pub struct SshPublicKey {
     /// The line for an authorized_keys file.
     pub line: String,
     /// `SHA256:…` as `ssh-keygen -l` prints it.
@@ -25,7 +26,7 @@ pub struct SshKey {
     /// The agent socket on the console's machine; null for a key stored in the console.
     pub socket: Option<String>,
     /// The stored key, or the keys that the agent currently offers.
-    pub keys: Vec<PublicHalf>,
+    pub keys: Vec<SshPublicKey>,
     /// Why the agent's keys could not be listed; empty on success.
     pub problem: String,
     /// Names of the hosts that use this key.
@@ -34,7 +35,8 @@ pub struct SshKey {
     pub created_at: Timestamp,
     /// When this key stopped being the console's key; its hosts still need the current key. Null for all other keys.
     #[serde(default)]
-    pub own_until: Option<Timestamp>,
+    #[serde(rename = "own_until")]
+    pub retired_at: Option<Timestamp>,
 }
 
 /// Parameters of `rotate_ssh_key`.
@@ -52,8 +54,8 @@ pub struct RotateSshKeyParams {
 /// # Errors
 /// What is wrong with it, for a person.
 pub fn check_socket(path: &str) -> Result<(), String> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
-    if !path.starts_with('/') || path.len() > 107 || !path.chars().all(plain) {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
+    if !path.starts_with('/') || path.len() > 107 || !path.chars().all(is_allowed) {
         return Err("Enter the absolute path of the agent socket: at most 107 letters, digits and / . _ -".into());
     }
     Ok(())
@@ -64,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_socket_is_an_absolute_plain_path() {
+    fn agent_socket_must_be_an_absolute_path_of_safe_characters() {
         assert_eq!(check_socket("/run/user/1000/ssh-agent.socket"), Ok(()));
         for bad in ["", "agent", "/run/a b", "/run/%h", "~/agent", "/run/$X", &format!("/{}", "x".repeat(107))] {
             assert!(check_socket(bad).is_err(), "{bad}");

@@ -32,9 +32,9 @@ pub struct RenewParams {
 
 /// Whether automatic renewal replaces `certificate` now. No certificate outlives its CA, so renewing one that ends with `ca`
 /// would gain nothing.
-pub fn is_due(certificate: &CertificateInfo, ca: &CertificateInfo, now: Timestamp) -> bool {
-    let (left, lifetime) = (certificate.not_after.since(now), certificate.not_after.since(certificate.not_before));
-    certificate.issued_by_console && left <= lifetime / 3 && ca.not_after > certificate.not_after
+pub fn is_renewal_due(certificate: &CertificateInfo, ca: &CertificateInfo, now: Timestamp) -> bool {
+    let (remaining, lifetime) = (certificate.not_after.since(now), certificate.not_after.since(certificate.not_before));
+    certificate.issued_by_console && remaining <= lifetime / 3 && ca.not_after > certificate.not_after
 }
 
 #[cfg(test)]
@@ -42,16 +42,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_own_certificate_is_due_in_its_last_third_if_the_ca_outlives_it() {
+    fn renewal_is_due_in_the_last_third_if_the_ca_outlives_it() {
         let until = |end| CertificateInfo {
             not_before: Timestamp(0),
             not_after: Timestamp(end),
             issued_by_console: true,
             ..CertificateInfo::default()
         };
-        let (own, ca) = (until(90), until(900));
-        assert_eq!([59, 60, 91].map(|now| is_due(&own, &ca, Timestamp(now))), [false, true, true]);
-        assert!(!is_due(&own, &until(90), Timestamp(80)));
-        assert!(!is_due(&CertificateInfo { issued_by_console: false, ..own }, &ca, Timestamp(80)));
+        let (certificate, ca) = (until(90), until(900));
+        assert_eq!([59, 60, 91].map(|now| is_renewal_due(&certificate, &ca, Timestamp(now))), [false, true, true]);
+        assert!(!is_renewal_due(&certificate, &until(90), Timestamp(80)));
+        assert!(!is_renewal_due(&CertificateInfo { issued_by_console: false, ..certificate }, &ca, Timestamp(80)));
     }
 }

@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 
 /// For how many days a token is good unless it is said otherwise.
-pub const DEFAULT_DAYS: u32 = 90;
+pub const DEFAULT_LIFETIME_DAYS: u32 = 90;
 /// For how many days a token is good at most that is not good for ever.
-pub const DAYS_MAX: u32 = 3650;
+pub const MAX_LIFETIME_DAYS: u32 = 3650;
 /// For how many clusters one token can be at most.
-pub const CLUSTERS_MAX: usize = 100;
+pub const MAX_CLUSTERS_PER_TOKEN: usize = 100;
 /// A token that ends within this time ends soon, in milliseconds: a week.
-pub const SOON_MILLIS: u64 = 7 * 86_400_000;
+pub const EXPIRY_WARNING_MILLIS: u64 = 7 * 86_400_000;
 
 const DAY_MILLIS: i64 = 86_400_000;
 
@@ -35,7 +35,7 @@ pub enum TokenExpiry {
 
 impl Default for TokenExpiry {
     fn default() -> Self {
-        Self::Days(DEFAULT_DAYS)
+        Self::Days(DEFAULT_LIFETIME_DAYS)
     }
 }
 
@@ -44,7 +44,7 @@ impl TokenExpiry {
     ///
     /// # Errors
     /// A sentence for the field, when it is not after now or more than [`DAYS_MAX`] days away.
-    pub fn end(self, now: Timestamp) -> Result<Option<Timestamp>, String> {
+    pub fn expires_at(self, now: Timestamp) -> Result<Option<Timestamp>, String> {
         let end = match self {
             Self::Never => return Ok(None),
             Self::Days(days) => now.plus_millis(i64::from(days) * DAY_MILLIS),
@@ -53,9 +53,9 @@ impl TokenExpiry {
         if end <= now {
             return Err("The expiry must be in the future; choose a later date".to_owned());
         }
-        if end > now.plus_millis(i64::from(DAYS_MAX) * DAY_MILLIS) {
+        if end > now.plus_millis(i64::from(MAX_LIFETIME_DAYS) * DAY_MILLIS) {
             return Err(format!(
-                "A token can be valid for at most {DAYS_MAX} days; choose an earlier date, or no expiry"
+                "A token can be valid for at most {MAX_LIFETIME_DAYS} days; choose an earlier date, or no expiry"
             ));
         }
         Ok(Some(end))
@@ -126,7 +126,8 @@ pub struct TokenSummary {
     /// Creation time.
     pub created_at: Timestamp,
     /// Who created the token, as named in the audit log.
-    pub made_by: String,
+    #[serde(rename = "made_by")]
+    pub created_by: String,
     /// Expiry time; null if the token never expires.
     pub expires_at: Option<Timestamp>,
     /// Time of the last use, to the minute.
@@ -137,22 +138,22 @@ pub struct TokenSummary {
 
 /// How far a token is from its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TokenStanding {
+pub enum TokenStatus {
     /// It is good for more than a week, or for ever.
-    Good,
+    Valid,
     /// It ends within a week.
-    Soon,
+    ExpiringSoon,
     /// It is over.
     Expired,
 }
 
 impl TokenSummary {
     /// How it stands.
-    pub fn standing(&self, now: Timestamp) -> TokenStanding {
+    pub fn status(&self, now: Timestamp) -> TokenStatus {
         match self.expires_at {
-            Some(end) if end <= now => TokenStanding::Expired,
-            Some(end) if end.since(now) <= SOON_MILLIS => TokenStanding::Soon,
-            _ => TokenStanding::Good,
+            Some(end) if end <= now => TokenStatus::Expired,
+            Some(end) if end.since(now) <= EXPIRY_WARNING_MILLIS => TokenStatus::ExpiringSoon,
+            _ => TokenStatus::Valid,
         }
     }
 }
@@ -164,39 +165,39 @@ mod tests {
     const NOW: Timestamp = Timestamp(1_764_374_400_000);
 
     #[test]
-    fn an_end_is_days_a_date_or_never() {
+    fn token_expiry_parses_days_a_date_or_never() {
         assert_eq!("never".parse(), Ok(TokenExpiry::Never));
         assert_eq!("30d".parse(), Ok(TokenExpiry::Days(30)));
         let date: TokenExpiry = "2027-02-28".parse().expect("a date");
-        let end = date.end(NOW).expect("later").expect("an end");
+        let end = date.expires_at(NOW).expect("later").expect("an end");
         assert_eq!(end.to_utc_text(), "2027-02-28 23:59:59 UTC", "that day is the last one");
         for bad in ["", "30", "d", "-1d", "2027-02-30", "Never", "30 d"] {
             assert!(bad.parse::<TokenExpiry>().is_err(), "{bad}");
         }
         let json = |expiry: TokenExpiry| serde_json::to_string(&expiry).expect("json");
         assert_eq!((json(TokenExpiry::Never), json(TokenExpiry::Days(9))), ("\"never\"".into(), "{\"days\":9}".into()));
-        let asked: CreateToken = serde_json::from_str(r#"{"name":"ci","role":"viewer"}"#).expect("json");
-        assert_eq!(asked, CreateToken::new("ci", Role::Viewer));
-        assert_eq!(asked.expires, TokenExpiry::Days(90), "as long as the page says");
+        let request: CreateToken = serde_json::from_str(r#"{"name":"ci","role":"viewer"}"#).expect("json");
+        assert_eq!(request, CreateToken::new("ci", Role::Viewer));
+        assert_eq!(request.expires, TokenExpiry::Days(90), "as long as the page says");
     }
 
     #[test]
-    fn an_end_is_after_now_and_no_typing_error() {
-        assert_eq!(TokenExpiry::Never.end(NOW), Ok(None));
-        assert_eq!(TokenExpiry::Days(1).end(NOW), Ok(Some(NOW.plus_millis(86_400_000))));
+    fn token_expiry_must_be_in_the_future_and_within_the_limit() {
+        assert_eq!(TokenExpiry::Never.expires_at(NOW), Ok(None));
+        assert_eq!(TokenExpiry::Days(1).expires_at(NOW), Ok(Some(NOW.plus_millis(86_400_000))));
         for bad in [
             TokenExpiry::Days(0),
-            TokenExpiry::Days(DAYS_MAX + 1),
+            TokenExpiry::Days(MAX_LIFETIME_DAYS + 1),
             TokenExpiry::Days(u32::MAX),
             TokenExpiry::At(NOW),
             TokenExpiry::At(Timestamp(i64::MAX)),
         ] {
-            assert!(bad.end(NOW).is_err(), "{bad:?}");
+            assert!(bad.expires_at(NOW).is_err(), "{bad:?}");
         }
     }
 
     #[test]
-    fn a_token_ends_soon_within_a_week_and_is_over_at_its_end() {
+    fn token_status_is_expiring_in_its_last_week_then_expired() {
         let token = |expires_at| TokenSummary {
             id: TokenId::from_random([1; 10]),
             name: "ci".into(),
@@ -205,20 +206,20 @@ mod tests {
             clusters: Vec::new(),
             destructive: false,
             created_at: NOW,
-            made_by: "anna".into(),
+            created_by: "anna".into(),
             expires_at,
             last_used: None,
             last_source: String::new(),
         };
         let week = NOW.plus_millis(7 * 86_400_000);
-        for (end, standing) in [
-            (None, TokenStanding::Good),
-            (Some(week.plus_millis(1)), TokenStanding::Good),
-            (Some(week), TokenStanding::Soon),
-            (Some(NOW.plus_millis(1)), TokenStanding::Soon),
-            (Some(NOW), TokenStanding::Expired),
+        for (end, status) in [
+            (None, TokenStatus::Valid),
+            (Some(week.plus_millis(1)), TokenStatus::Valid),
+            (Some(week), TokenStatus::ExpiringSoon),
+            (Some(NOW.plus_millis(1)), TokenStatus::ExpiringSoon),
+            (Some(NOW), TokenStatus::Expired),
         ] {
-            assert_eq!(token(end).standing(NOW), standing, "{end:?}");
+            assert_eq!(token(end).status(NOW), status, "{end:?}");
         }
     }
 }

@@ -4,10 +4,10 @@ use crate::{ids::ClusterId, install::BinarySource, version::Version};
 use serde::{Deserialize, Serialize};
 
 /// The oldest release from which the console upgrades.
-pub const OLDEST_UPGRADED: Version = Version::new(3, 4, 0);
+pub const OLDEST_UPGRADABLE: Version = Version::new(3, 4, 0);
 
 /// The release that etcd's upgrade guides require on a line before the upgrade to the next line.
-const GATES: [Version; 2] = [Version::new(3, 5, 32), Version::new(3, 6, 11)];
+const REQUIRED_PATCHES: [Version; 2] = [Version::new(3, 5, 32), Version::new(3, 6, 11)];
 
 /// Parameters of `upgrade_cluster` and `downgrade_cluster`. Only `cluster` and `version` are required.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,27 +56,32 @@ impl UpgradeParams {
 ///
 /// # Errors
 /// The console cannot make this change.
-pub fn stops(from: Version, to: Version) -> Result<Vec<Version>, String> {
+pub fn intermediate_releases(from: Version, to: Version) -> Result<Vec<Version>, String> {
     let (low, high) = (from.min(to), from.max(to));
-    if !to.installable() {
+    if !to.is_installable() {
         return Err(format!("The console cannot install etcd {to}; use 3.5 or a later 3.x release"));
     }
-    if from < OLDEST_UPGRADED || from.major != to.major {
+    if from < OLDEST_UPGRADABLE || from.major != to.major {
         return Err(format!("The cluster runs etcd {from}. Upgrade it to 3.4 manually first"));
     }
-    let gate = |minor| GATES.into_iter().find(|gate| gate.minor == minor).unwrap_or(Version::new(low.major, minor, 0));
-    let mut stops: Vec<Version> = (low.minor..high.minor).map(gate).filter(|gate| *gate > low).collect();
+    let required = |minor| {
+        REQUIRED_PATCHES
+            .into_iter()
+            .find(|required| required.minor == minor)
+            .unwrap_or(Version::new(low.major, minor, 0))
+    };
+    let mut releases: Vec<Version> = (low.minor..high.minor).map(required).filter(|required| *required > low).collect();
     if to < from {
-        stops.reverse();
+        releases.reverse();
     }
-    Ok(stops)
+    Ok(releases)
 }
 
 /// The releases that the members run after `from`, in order: those of `via` that lie between the two versions, then `to`.
 ///
 /// # Errors
 /// `via` is out of order or omits a required release.
-pub fn path(from: Version, via: &[Version], to: Version) -> Result<Vec<Version>, String> {
+pub fn upgrade_path(from: Version, via: &[Version], to: Version) -> Result<Vec<Version>, String> {
     let between = |version: &Version| from.min(to) < *version && *version < from.max(to);
     let path: Vec<Version> = via.iter().copied().filter(between).chain([to]).collect();
     let mut current = from;
@@ -84,10 +89,10 @@ pub fn path(from: Version, via: &[Version], to: Version) -> Result<Vec<Version>,
         if next == current || (current < next) != (from < to) {
             return Err(format!("List each release once, in order from {from} to {to}"));
         }
-        if let Some(stop) = stops(current, next)?.first() {
-            let (major, minor) = stop.line();
+        if let Some(required) = intermediate_releases(current, next)?.first() {
+            let (major, minor) = required.major_minor();
             return Err(format!(
-                "The path from {current} to {next} must include {stop} or a later {major}.{minor} release"
+                "The path from {current} to {next} must include {required} or a later {major}.{minor} release"
             ));
         }
         current = next;
@@ -104,8 +109,8 @@ mod tests {
     }
 
     #[test]
-    fn every_line_is_left_through_its_gate() {
-        for (ends, expected) in [
+    fn upgrade_passes_the_required_patch_of_each_minor_version() {
+        for (from_to, expected) in [
             ("3.5.16 3.5.36", ""),
             ("3.4.23 3.5.16", ""),
             ("3.5.32 3.6.17", ""),
@@ -117,23 +122,23 @@ mod tests {
             ("3.7.4 3.6.17", ""),
             ("3.7.4 3.5.16", "3.6.11 3.5.32"),
         ] {
-            let pair = versions(ends);
-            assert_eq!(stops(pair[0], pair[1]), Ok(versions(expected)), "{ends}");
+            let pair = versions(from_to);
+            assert_eq!(intermediate_releases(pair[0], pair[1]), Ok(versions(expected)), "{from_to}");
         }
-        for ends in ["3.3.27 3.5.36", "3.5.36 3.4.45", "3.7.4 4.0.0"] {
-            let pair = versions(ends);
-            assert!(stops(pair[0], pair[1]).is_err(), "{ends}");
+        for from_to in ["3.3.27 3.5.36", "3.5.36 3.4.45", "3.7.4 4.0.0"] {
+            let pair = versions(from_to);
+            assert!(intermediate_releases(pair[0], pair[1]).is_err(), "{from_to}");
         }
     }
 
     #[test]
-    fn a_given_path_is_checked_and_passed_releases_are_dropped() {
+    fn upgrade_path_is_validated_and_skips_passed_releases() {
         let (from, to) = (Version::new(3, 5, 33), Version::new(3, 7, 4));
-        assert_eq!(path(from, &versions("3.5.32 3.6.17"), to), Ok(versions("3.6.17 3.7.4")));
-        assert_eq!(path(to, &versions("3.6.17"), from), Ok(versions("3.6.17 3.5.33")));
+        assert_eq!(upgrade_path(from, &versions("3.5.32 3.6.17"), to), Ok(versions("3.6.17 3.7.4")));
+        assert_eq!(upgrade_path(to, &versions("3.6.17"), from), Ok(versions("3.6.17 3.5.33")));
         for via in ["", "3.6.10"] {
-            assert!(path(from, &versions(via), to).expect_err(via).contains("must include 3.6.11"));
+            assert!(upgrade_path(from, &versions(via), to).expect_err(via).contains("must include 3.6.11"));
         }
-        assert!(path(from, &versions("3.6.17 3.6.14"), to).expect_err("out of order").contains("in order"));
+        assert!(upgrade_path(from, &versions("3.6.17 3.6.14"), to).expect_err("out of order").contains("in order"));
     }
 }

@@ -2,7 +2,7 @@
 //! types whose name says so; those have no `Debug`. API tokens are in `tokens`.
 
 use crate::{
-    access::{Rights, Role, RoleIn},
+    access::{Rights, Role, RoleAssignment},
     ids::{SessionId, UserId},
     keys::KeyRule,
     time::Timestamp,
@@ -10,9 +10,9 @@ use crate::{
 use serde::{Deserialize, Serialize};
 
 /// The least number of characters of a password (OWASP ASVS 6.2.1 asks for 8 and advises more; we ask for 12).
-pub const PASSWORD_MIN: usize = 12;
+pub const MIN_PASSWORD_CHARS: usize = 12;
 /// The greatest number of characters of a password.
-pub const PASSWORD_MAX: usize = 256;
+pub const MAX_PASSWORD_CHARS: usize = 256;
 
 /// The logged-in user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub struct SessionInfo {
     /// Current console role.
     pub role: Role,
     /// Per-cluster roles, for visible clusters.
-    pub clusters: Vec<RoleIn>,
+    pub clusters: Vec<RoleAssignment>,
     /// Key access rules, for visible clusters.
     #[serde(default)]
     pub key_rules: Vec<KeyRule>,
@@ -50,7 +50,7 @@ pub struct UserSummary {
     /// Console role.
     pub role: Role,
     /// Per-cluster roles.
-    pub clusters: Vec<RoleIn>,
+    pub clusters: Vec<RoleAssignment>,
     /// Whether two-factor authentication is enabled.
     pub second_factor: bool,
     /// Whether the user is linked to a single sign-on provider. Each login through the provider updates the role.
@@ -94,7 +94,8 @@ pub enum UserState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum RequiredFor {
+#[cfg_attr(feature = "openapi", schema(as = RequiredFor))]
+pub enum TwoFactorRequirement {
     /// No one. Users who enabled it must still enter a code.
     #[default]
     Nobody,
@@ -106,18 +107,18 @@ pub enum RequiredFor {
 
 impl UserKind {
     /// Whether such a user logs in, where its state lets it.
-    pub fn logs_in(self) -> bool {
+    pub fn can_log_in(self) -> bool {
         self == Self::Person
     }
 }
 
-impl RequiredFor {
+impl TwoFactorRequirement {
     /// Whether it is asked of somebody with these rights.
-    pub fn includes(self, rights: &Rights) -> bool {
+    pub fn applies_to(self, rights: &Rights) -> bool {
         match self {
-            RequiredFor::Nobody => false,
-            RequiredFor::Admins => rights.most() == Role::Admin,
-            RequiredFor::Everyone => true,
+            TwoFactorRequirement::Nobody => false,
+            TwoFactorRequirement::Admins => rights.highest_role() == Role::Admin,
+            TwoFactorRequirement::Everyone => true,
         }
     }
 }
@@ -129,7 +130,7 @@ impl RequiredFor {
 pub struct LoginPolicy {
     /// Who must use two-factor authentication. Users without it must set it up at their next login before they can do
     /// anything else.
-    pub second_factor: RequiredFor,
+    pub second_factor: TwoFactorRequirement,
 }
 
 /// Where a login stands once the password was right.
@@ -146,7 +147,7 @@ pub enum LoginStep {
 
 /// How the own second factor stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SecondFactor {
+pub struct TwoFactorStatus {
     /// Since when it is asked for; none without.
     pub since: Option<Timestamp>,
     /// How many recovery codes are left.
@@ -157,13 +158,14 @@ pub struct SecondFactor {
 
 /// A second factor to be, for the app that makes its codes. No `Debug`: it is a secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Enrolment {
+pub struct TotpEnrolment {
     /// The key to type, in groups of four.
     pub key: String,
     /// The same for the app on this machine (`otpauth://`).
     pub uri: String,
     /// The same as a picture: the path of an SVG's dark modules.
-    pub picture: String,
+    #[serde(rename = "picture")]
+    pub qr_path: String,
     /// How many modules the picture is wide and high, its quiet zone with it.
     pub width: u32,
 }
@@ -188,13 +190,15 @@ pub struct SessionSummary {
     /// Login time.
     pub since: Timestamp,
     /// Time of the last request, to the minute.
-    pub seen: Timestamp,
+    #[serde(rename = "seen")]
+    pub last_seen: Timestamp,
     /// The client's address at login.
     pub source: String,
     /// The browser, as it identified itself at login; can be empty.
     pub browser: String,
     /// Whether this is the caller's session.
-    pub this: bool,
+    #[serde(rename = "this")]
+    pub is_current: bool,
 }
 
 /// A new one-time code. It is shown only once and must be kept secret until it is used.
@@ -208,7 +212,7 @@ pub struct OneTimeCode {
 }
 
 /// What the audit trail calls those who are no users; nobody may look like them.
-const NOT_PEOPLE: [&str; 3] = ["cli", "console", "nobody"];
+const RESERVED_NAMES: [&str; 3] = ["cli", "console", "nobody"];
 
 /// Checks a new user's login name: 2–40 of letters, digits, `.`, `_`, `-`, `@`, starting with a letter or digit.
 ///
@@ -218,7 +222,7 @@ pub fn check_user_name(name: &str) -> Result<(), String> {
     let ok = (2..=40).contains(&name.len())
         && name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-@".contains(c));
-    if NOT_PEOPLE.iter().any(|taken| taken.eq_ignore_ascii_case(name)) {
+    if RESERVED_NAMES.iter().any(|reserved| reserved.eq_ignore_ascii_case(name)) {
         return Err(format!("The name {name} is reserved for the audit log; choose another name"));
     }
     if ok { Ok(()) } else { Err("Use 2 to 40 letters, digits or . _ - @, starting with a letter or digit".into()) }
@@ -230,8 +234,10 @@ pub fn check_user_name(name: &str) -> Result<(), String> {
 /// A sentence for the field.
 pub fn check_password_length(password: &str) -> Result<(), String> {
     match password.chars().count() {
-        n if n < PASSWORD_MIN => Err(format!("Use at least {PASSWORD_MIN} characters; this password has {n}")),
-        n if n > PASSWORD_MAX => Err(format!("Use at most {PASSWORD_MAX} characters")),
+        n if n < MIN_PASSWORD_CHARS => {
+            Err(format!("Use at least {MIN_PASSWORD_CHARS} characters; this password has {n}"))
+        }
+        n if n > MAX_PASSWORD_CHARS => Err(format!("Use at most {MAX_PASSWORD_CHARS} characters")),
         _ => Ok(()),
     }
 }
@@ -249,14 +255,17 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_an_admin_anywhere_is_an_admin_to_the_policy() {
-        let there = RoleIn { cluster: crate::ClusterId::from_random([1; 10]), role: crate::ClusterRole::Admin };
-        let somewhere = Rights { clusters: vec![there], ..Rights::of(Role::Viewer) };
-        for (rights, admins) in
-            [(Rights::of(Role::Operator), false), (Rights::of(Role::Admin), true), (somewhere, true)]
+    fn two_factor_policy_for_admins_includes_cluster_admins() {
+        let assignment =
+            RoleAssignment { cluster: crate::ClusterId::from_random([1; 10]), role: crate::ClusterRole::Admin };
+        let cluster_admin = Rights { clusters: vec![assignment], ..Rights::from_role(Role::Viewer) };
+        for (rights, is_admin) in
+            [(Rights::from_role(Role::Operator), false), (Rights::from_role(Role::Admin), true), (cluster_admin, true)]
         {
-            assert_eq!(RequiredFor::Admins.includes(&rights), admins);
-            assert!(RequiredFor::Everyone.includes(&rights) && !RequiredFor::Nobody.includes(&rights));
+            assert_eq!(TwoFactorRequirement::Admins.applies_to(&rights), is_admin);
+            assert!(
+                TwoFactorRequirement::Everyone.applies_to(&rights) && !TwoFactorRequirement::Nobody.applies_to(&rights)
+            );
         }
     }
 

@@ -22,7 +22,7 @@ impl Version {
     pub const FIRST_WITH_BUMP: Self = Self::new(3, 5, 10);
 
     /// Whether it omits a learner's promotion from the v3 store, which 3.6 reads (etcd CHANGELOG-3.5).
-    pub fn forgets_promotions(self) -> bool {
+    pub fn loses_learner_promotions(self) -> bool {
         (Self::new(3, 5, 1)..Self::new(3, 5, 20)).contains(&self)
     }
 
@@ -37,50 +37,50 @@ impl Version {
     }
 
     /// The release line: `(3, 5)` for 3.5.16.
-    pub const fn line(self) -> (u16, u16) {
+    pub const fn major_minor(self) -> (u16, u16) {
         (self.major, self.minor)
     }
 
     /// The newest known release of this line, or `None` for an unknown line.
-    pub fn newest_of_line(self) -> Option<Self> {
-        NEWEST.into_iter().find(|newest| newest.line() == self.line())
+    pub fn latest_patch(self) -> Option<Self> {
+        NEWEST.into_iter().find(|newest| newest.major_minor() == self.major_minor())
     }
 
     /// The known releases of this line, newest first.
-    pub fn line_releases(self) -> Vec<Self> {
-        let patches = self.newest_of_line().into_iter().flat_map(|newest| (0..=newest.patch).rev());
+    pub fn patch_releases(self) -> Vec<Self> {
+        let patches = self.latest_patch().into_iter().flat_map(|newest| (0..=newest.patch).rev());
         patches.map(|patch| Self { patch, ..self }).collect()
     }
 
     /// Whether the version data covers this release.
     pub fn is_known(self) -> bool {
-        self.newest_of_line().is_some_and(|newest| self <= newest)
+        self.latest_patch().is_some_and(|newest| self <= newest)
     }
 
     /// The known issues, most severe first. An unknown release gets a note, so only a known release can have none.
-    pub fn marks(self) -> Vec<Mark> {
-        let affects = |ranges: &[Affected]| {
+    pub fn known_issues(self) -> Vec<KnownIssue> {
+        let affects = |ranges: &[AffectedPatches]| {
             let mut ranges = ranges.iter();
             self.major == 3 && ranges.any(|(minor, patches)| *minor == self.minor && patches.contains(&self.patch))
         };
         let issues = ISSUES.iter().filter(|(_, ranges, _)| affects(ranges));
-        let issues = issues.map(|&(severity, _, text)| Mark { severity, text });
+        let issues = issues.map(|&(severity, _, text)| KnownIssue { severity, text });
         let end_of_life = (self < Self::OLDEST_MANAGED).then_some(END_OF_LIFE);
-        end_of_life.into_iter().chain(issues).chain((!self.is_known()).then_some(UNKNOWN)).collect()
+        end_of_life.into_iter().chain(issues).chain((!self.is_known()).then_some(UNKNOWN_RELEASE)).collect()
     }
 
     /// Whether a keys-only range comes from the in-memory index, which has no leases.
     pub fn omits_leases(self) -> bool {
-        self.line() >= (3, 7)
+        self.major_minor() >= (3, 7)
     }
 
     /// Whether this console installs it (design: 3.5 and later lines of 3; older ones can only be looked at).
-    pub fn installable(self) -> bool {
+    pub fn is_installable(self) -> bool {
         self.major == 3 && self.minor >= 5
     }
 
     /// Whether it adds a member only while all voters are connected (fixed in 3.5.30 and 3.6.11; CHANGELOG-3.5).
-    pub fn adds_need_all_voters(self) -> bool {
+    pub fn add_requires_all_voters(self) -> bool {
         self < Self::new(3, 5, 30) || (self >= Self::new(3, 6, 0) && self < Self::new(3, 6, 11))
     }
 
@@ -91,7 +91,7 @@ impl Version {
 
     /// Whether it says how far it has told a watch only once it has told all of that: before 3.4.25 and 3.5.8 it says so at once
     /// (CHANGELOG-3.4, CHANGELOG-3.5).
-    pub fn tells_progress_in_order(self) -> bool {
+    pub fn orders_watch_progress(self) -> bool {
         (self >= Self::new(3, 4, 25) && self < Self::new(3, 5, 0)) || self >= Self::new(3, 5, 8)
     }
 
@@ -111,7 +111,7 @@ impl FromStr for Version {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("Invalid version “{text}”; use the format 3.5.16");
+        let error = || format!("Invalid version “{text}”; use the format 3.5.16");
         let mut parts = text
             .strip_prefix('v')
             .unwrap_or(text)
@@ -119,7 +119,7 @@ impl FromStr for Version {
             .map(|p| if p.len() > 1 && p.starts_with('0') { None } else { p.parse::<u16>().ok() });
         match (parts.next(), parts.next(), parts.next(), parts.next()) {
             (Some(Some(major)), Some(Some(minor)), Some(Some(patch)), None) => Ok(Self { major, minor, patch }),
-            _ => Err(wrong()),
+            _ => Err(error()),
         }
     }
 }
@@ -139,7 +139,7 @@ impl<'de> Deserialize<'de> for Version {
 #[cfg(feature = "openapi")]
 impl utoipa::PartialSchema for Version {
     fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::schema::Schema> {
-        crate::wide::string_schema("An etcd version such as 3.5.16.")
+        crate::json_u64::string_schema("An etcd version such as 3.5.16.")
     }
 }
 #[cfg(feature = "openapi")]
@@ -177,16 +177,16 @@ impl Arch {
 
 /// Something known against a range of versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mark {
+pub struct KnownIssue {
     /// How bad.
-    pub severity: Severity,
+    pub severity: IssueSeverity,
     /// What happens, in a sentence.
     pub text: &'static str,
 }
 
 /// How much a mark weighs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
+pub enum IssueSeverity {
     /// Good to know.
     Note,
     /// Choose another unless there is a reason.
@@ -213,71 +213,77 @@ pub const OFFERED: [Version; 7] = [
     Version::new(3, 5, 16),
 ];
 
-const END_OF_LIFE: Mark =
-    Mark { severity: Severity::Avoid, text: "etcd 3.4 and earlier have reached end of life and get no more fixes" };
+const END_OF_LIFE: KnownIssue = KnownIssue {
+    severity: IssueSeverity::Avoid,
+    text: "etcd 3.4 and earlier have reached end of life and get no more fixes",
+};
 
-const UNKNOWN: Mark = Mark {
-    severity: Severity::Note,
+const UNKNOWN_RELEASE: KnownIssue = KnownIssue {
+    severity: IssueSeverity::Note,
     text: "The console has no data about this release; check etcd's changelog for known issues",
 };
 
 /// A minor version of etcd 3 and its affected patch releases.
-type Affected = (u16, Range<u16>);
+type AffectedPatches = (u16, Range<u16>);
 
 /// Known issues from etcd's changelogs, most severe first.
 #[rustfmt::skip]
-const ISSUES: &[(Severity, &[Affected], &str)] = &[
-    (Severity::DataLoss, &[(5, 0..3)], "Members can have inconsistent data after a crash (fixed in 3.5.3)"),
-    (Severity::DataLoss, &[(5, 0..5)], "A single-member cluster can lose an acknowledged write (fixed in 3.5.5)"),
-    (Severity::DataLoss, &[(5, 0..6)],
+const ISSUES: &[(IssueSeverity, &[AffectedPatches], &str)] = &[
+    (IssueSeverity::DataLoss, &[(5, 0..3)], "Members can have inconsistent data after a crash (fixed in 3.5.3)"),
+    (IssueSeverity::DataLoss, &[(5, 0..5)], "A single-member cluster can lose an acknowledged write (fixed in 3.5.5)"),
+    (IssueSeverity::DataLoss, &[(5, 0..6)],
         "A crash during defragmentation can cause inconsistent revisions (fixed in 3.5.6)"),
-    (Severity::Avoid, &[(5, 0..23), (6, 0..5)],
+    (IssueSeverity::Avoid, &[(5, 0..23), (6, 0..5)],
         "A member that receives a Raft snapshot during defragmentation can corrupt its data (fixed in 3.5.23 and 3.6.5)"),
-    (Severity::Avoid, &[(5, 1..20)],
+    (IssueSeverity::Avoid, &[(5, 1..20)],
         "A learner's promotion is not saved in the v3 store: upgrade to 3.5.32 or later before upgrading to 3.6 \
          (fixed in 3.5.20)"),
-    (Severity::Avoid, &[(5, 0..28), (6, 0..9)], "Authentication bypass, CVE-2026-33413 (fixed in 3.5.28 and 3.6.9)"),
-    (Severity::Avoid, &[(5, 0..30), (6, 0..11)], "Authentication bypass, CVE-2026-44283 (fixed in 3.5.30 and 3.6.11)"),
-    (Severity::Avoid, &[(5, 0..33), (6, 0..14), (7, 0..1)],
+    (IssueSeverity::Avoid, &[(5, 0..28), (6, 0..9)], "Authentication bypass, CVE-2026-33413 (fixed in 3.5.28 and 3.6.9)"),
+    (IssueSeverity::Avoid, &[(5, 0..30), (6, 0..11)], "Authentication bypass, CVE-2026-44283 (fixed in 3.5.30 and 3.6.11)"),
+    (IssueSeverity::Avoid, &[(5, 0..33), (6, 0..14), (7, 0..1)],
         "A user who may read one key can watch all keys that follow it (fixed in 3.5.33, 3.6.14 and 3.7.1)"),
-    (Severity::Avoid, &[(7, 0..4)],
+    (IssueSeverity::Avoid, &[(7, 0..4)],
         "A member can panic at startup on WAL entries that an older release wrote (fixed in 3.7.4)"),
-    (Severity::Note, &[(5, 0..22), (6, 0..1)],
+    (IssueSeverity::Note, &[(5, 0..22), (6, 0..1)],
         "--force-new-cluster can leave old members behind (fixed in 3.5.22 and 3.6.1)"),
-    (Severity::Note, &[(5, 0..25), (6, 0..6)],
+    (IssueSeverity::Note, &[(5, 0..25), (6, 0..6)],
         "--force-new-cluster can leave learners behind (fixed in 3.5.25 and 3.6.6)"),
-    (Severity::Note, &[(5, 0..36), (6, 0..17), (7, 0..4)],
+    (IssueSeverity::Note, &[(5, 0..36), (6, 0..17), (7, 0..4)],
         "--force-new-cluster can leave a member unable to start if its database is ahead of its WAL (fixed in \
          3.5.36, 3.6.17 and 3.7.4)"),
-    (Severity::Note, &[(5, 0..30), (6, 0..11)],
+    (IssueSeverity::Note, &[(5, 0..30), (6, 0..11)],
         "A member cannot be added while another is down (fixed in 3.5.30 and 3.6.11)"),
 ];
 
 /// An etcd version offered for installation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Offer {
+#[cfg_attr(feature = "openapi", schema(as = Offer))]
+pub struct VersionOffer {
     /// The version.
     pub version: Version,
     /// Whether the download source has this version, as far as the console can determine.
-    pub held: bool,
+    #[serde(rename = "held")]
+    pub available: bool,
     /// Known issues, one sentence each.
-    pub marks: Vec<String>,
+    #[serde(rename = "marks")]
+    pub known_issues: Vec<String>,
     /// The date of the data about known issues, as `YYYY-MM-DD`.
-    pub marks_date: String,
+    #[serde(rename = "marks_date")]
+    pub known_issues_date: String,
 }
 
-impl Offer {
+impl VersionOffer {
     /// The offer of `version`.
-    pub fn new(version: Version, held: bool) -> Self {
-        let marks = version.marks().iter().map(|mark| mark.text.to_owned()).collect();
-        Self { version, held, marks, marks_date: DATA_DATE.to_owned() }
+    pub fn new(version: Version, available: bool) -> Self {
+        let known_issues = version.known_issues().iter().map(|issue| issue.text.to_owned()).collect();
+        Self { version, available, known_issues, known_issues_date: DATA_DATE.to_owned() }
     }
 }
 
 /// The version to propose among those that a source has: the newest release of the oldest installable line.
-pub fn proposed(held: &[Version]) -> Option<Version> {
-    held.iter().copied().filter(|v| v.installable()).min_by_key(|v| (v.line(), Reverse(v.patch)))
+pub fn suggested_version(available: &[Version]) -> Option<Version> {
+    available.iter().copied().filter(|v| v.is_installable()).min_by_key(|v| (v.major_minor(), Reverse(v.patch)))
 }
 
 #[cfg(test)]
@@ -295,24 +301,25 @@ mod tests {
     }
 
     #[test]
-    fn what_old_releases_say_of_a_watchs_progress_is_not_trusted() {
-        let trusted = |minor, patch| Version::new(3, minor, patch).tells_progress_in_order();
+    fn old_releases_do_not_order_watch_progress() {
+        let trusted = |minor, patch| Version::new(3, minor, patch).orders_watch_progress();
         assert!(!trusted(4, 23) && !trusted(5, 0) && !trusted(5, 7));
         assert!(trusted(4, 25) && trusted(5, 8) && trusted(6, 0));
     }
 
     #[test]
-    fn the_newest_release_of_the_oldest_line_is_proposed() {
+    fn suggests_the_latest_patch_of_the_oldest_minor_version() {
         let v = |minor, patch| Version::new(3, minor, patch);
-        assert_eq!(proposed(&OFFERED), Some(OFFERED[0]));
-        assert_eq!(proposed(&[v(6, 14), v(5, 16), v(4, 23)]), Some(v(5, 16)));
-        assert_eq!(proposed(&[v(7, 4), v(6, 14), v(6, 17)]), Some(v(6, 17)));
-        assert_eq!(proposed(&[v(4, 23)]), None);
+        assert_eq!(suggested_version(&OFFERED), Some(OFFERED[0]));
+        assert_eq!(suggested_version(&[v(6, 14), v(5, 16), v(4, 23)]), Some(v(5, 16)));
+        assert_eq!(suggested_version(&[v(7, 4), v(6, 14), v(6, 17)]), Some(v(6, 17)));
+        assert_eq!(suggested_version(&[v(4, 23)]), None);
     }
 
     #[test]
-    fn an_issue_ends_with_its_fix_on_each_line() {
-        let has = |text, minor, patch| Version::new(3, minor, patch).marks().iter().any(|m| m.text.contains(text));
+    fn known_issue_ends_with_its_fix_in_each_minor_version() {
+        let has =
+            |text, minor, patch| Version::new(3, minor, patch).known_issues().iter().any(|m| m.text.contains(text));
         let fixes = [("corrupt", 5, 23), ("corrupt", 6, 5), ("watch", 5, 33), ("watch", 6, 14), ("watch", 7, 1)];
         for (text, minor, fixed) in fixes {
             assert!(has(text, minor, fixed - 1) && !has(text, minor, fixed), "{text} in 3.{minor}.{fixed}");
@@ -321,18 +328,18 @@ mod tests {
     }
 
     #[test]
-    fn only_a_known_and_supported_release_has_no_marks() {
-        assert!(NEWEST[1..].iter().all(|newest| newest.marks().is_empty()));
-        assert_eq!(NEWEST[0].marks(), [END_OF_LIFE]);
+    fn only_known_supported_releases_have_no_issues() {
+        assert!(NEWEST[1..].iter().all(|newest| newest.known_issues().is_empty()));
+        assert_eq!(NEWEST[0].known_issues(), [END_OF_LIFE]);
         for unknown in [Version::new(3, 5, 99), Version::new(3, 8, 0), Version::new(4, 5, 1)] {
-            assert_eq!(unknown.marks(), [UNKNOWN], "{unknown}");
+            assert_eq!(unknown.known_issues(), [UNKNOWN_RELEASE], "{unknown}");
         }
     }
 
     #[test]
-    fn a_line_lists_its_releases_newest_first() {
-        let releases = Version::new(3, 7, 0).line_releases();
+    fn patch_releases_are_listed_newest_first() {
+        let releases = Version::new(3, 7, 0).patch_releases();
         assert_eq!((releases.first(), releases.last()), (Some(&NEWEST[3]), Some(&Version::new(3, 7, 0))));
-        assert_eq!(Version::new(3, 8, 0).line_releases(), []);
+        assert_eq!(Version::new(3, 8, 0).patch_releases(), []);
     }
 }

@@ -16,7 +16,7 @@ use x509_parser::{prelude::FromDer, prelude::X509Certificate};
 /// Access as a person gives it, and as it is sealed. Empty texts are what was not given. Has no `Debug`.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
-pub struct Material {
+pub struct RawCredentials {
     /// PEM: the certificates of the authorities that signed the members' certificates.
     pub ca: String,
     /// PEM: the client certificate, with its chain.
@@ -32,18 +32,18 @@ pub struct Material {
 /// What is wrong with a [`Material`], at one of its fields.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub struct BadMaterial {
+pub struct InvalidCredentials {
     /// The field: `ca`, `certificate`, `key`, `user`, `password`.
     pub field: &'static str,
     /// In words, with what to do.
     pub message: String,
 }
 
-fn bad(field: &'static str, message: impl Into<String>) -> BadMaterial {
-    BadMaterial { field, message: message.into() }
+fn invalid(field: &'static str, message: impl Into<String>) -> InvalidCredentials {
+    InvalidCredentials { field, message: message.into() }
 }
 
-impl Material {
+impl RawCredentials {
     /// Whether nothing was given.
     pub fn is_empty(&self) -> bool {
         [&*self.ca, &*self.certificate, self.key.expose_secret(), &*self.user, self.password.expose_secret()]
@@ -67,7 +67,7 @@ impl Material {
     ///
     /// # Errors
     /// The text is another one; its content is not in the message.
-    pub fn read(text: &SecretString) -> Result<Self, String> {
+    pub fn from_text(text: &SecretString) -> Result<Self, String> {
         serde_json::from_str(text.expose_secret()).map_err(|_| "the stored cluster credentials are invalid".to_owned())
     }
 
@@ -75,39 +75,39 @@ impl Material {
     ///
     /// # Errors
     /// [`BadMaterial`]: not PEM, half of a pair, a key of another certificate, a user without password.
-    pub fn access(&self) -> Result<Access, BadMaterial> {
+    pub fn access(&self) -> Result<Access, InvalidCredentials> {
         let user = self.user.trim();
         let login = match (user.is_empty(), self.password.expose_secret().is_empty()) {
             (true, true) => None,
-            (true, false) => return Err(bad("user", "Enter the user name for this password")),
-            (false, true) => return Err(bad("password", format!("Enter the password for {user}"))),
+            (true, false) => return Err(invalid("user", "Enter the user name for this password")),
+            (false, true) => return Err(invalid("password", format!("Enter the password for {user}"))),
             (false, false) => Some(Arc::new(Login { user: user.to_owned(), password: self.password.clone() })),
         };
         let tls = self.tls()?.map(Arc::new);
-        Ok(Access { certified: tls.as_ref().and_then(|_| common_name(&self.certificate)), tls, login })
+        Ok(Access { certificate_user: tls.as_ref().and_then(|_| common_name(&self.certificate)), tls, login })
     }
 
-    fn tls(&self) -> Result<Option<ClientConfig>, BadMaterial> {
+    fn tls(&self) -> Result<Option<ClientConfig>, InvalidCredentials> {
         let (certificate, key) = (self.certificate.trim(), self.key.expose_secret().trim());
         match (certificate.is_empty(), key.is_empty()) {
-            (true, false) => return Err(bad("certificate", "Provide the client certificate for this private key")),
-            (false, true) => return Err(bad("key", "Provide the private key of the client certificate")),
+            (true, false) => return Err(invalid("certificate", "Provide the client certificate for this private key")),
+            (false, true) => return Err(invalid("key", "Provide the private key of the client certificate")),
             _ => {}
         }
         if self.ca.trim().is_empty() {
             return match certificate.is_empty() {
                 true => Ok(None),
-                false => Err(bad("ca", "Provide the CA certificate that signed the members' certificates")),
+                false => Err(invalid("ca", "Provide the CA certificate that signed the members' certificates")),
             };
         }
         let mut roots = RootCertStore::empty();
         for authority in certificates("ca", &self.ca)? {
-            roots.add(authority).map_err(|e| bad("ca", format!("Invalid CA certificate: {e}")))?;
+            roots.add(authority).map_err(|e| invalid("ca", format!("Invalid CA certificate: {e}")))?;
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(|e| bad("ca", e.to_string()))?
+            .map_err(|e| invalid("ca", e.to_string()))?
             .with_root_certificates(roots);
         // A resumed session skips certificate validation, and would hide an expired certificate.
         let full_handshakes = |mut config: ClientConfig| {
@@ -118,33 +118,34 @@ impl Material {
             return Ok(full_handshakes(config.with_no_client_auth()));
         }
         let chain = certificates("certificate", certificate)?;
-        let no_key = "Expected an unencrypted PEM private key, starting with “-----BEGIN … PRIVATE KEY-----”";
-        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| bad("key", no_key))?;
-        let key = any_supported_type(&key).map_err(|error| bad("key", format!("Invalid private key: {error}")))?;
+        let invalid_key_message =
+            "Expected an unencrypted PEM private key, starting with “-----BEGIN … PRIVATE KEY-----”";
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| invalid("key", invalid_key_message))?;
+        let key = any_supported_type(&key).map_err(|error| invalid("key", format!("Invalid private key: {error}")))?;
         // rustls' own comparison rejects X.509 version 1, which etcd accepts from clients.
-        let (_, own) = X509Certificate::from_der(&chain[0])
-            .map_err(|error| bad("certificate", format!("Invalid certificate: {error}")))?;
-        if key.public_key().as_deref() != Some(own.public_key().raw) {
-            return Err(bad("key", "The private key does not match the certificate"));
+        let (_, leaf) = X509Certificate::from_der(&chain[0])
+            .map_err(|error| invalid("certificate", format!("Invalid certificate: {error}")))?;
+        if key.public_key().as_deref() != Some(leaf.public_key().raw) {
+            return Err(invalid("key", "The private key does not match the certificate"));
         }
         let resolver = SingleCertAndKey::from(CertifiedKey::new(chain.clone(), key));
         Ok(full_handshakes(config.with_client_cert_resolver(Arc::new(resolver))))
     }
 }
 
-fn certificates(field: &'static str, pem: &str) -> Result<Vec<CertificateDer<'static>>, BadMaterial> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-    match found {
-        Ok(found) if !found.is_empty() => Ok(found),
-        _ => Err(bad(field, "Expected a PEM certificate, starting with “-----BEGIN CERTIFICATE-----”")),
+fn certificates(field: &'static str, pem: &str) -> Result<Vec<CertificateDer<'static>>, InvalidCredentials> {
+    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    match parsed {
+        Ok(parsed) if !parsed.is_empty() => Ok(parsed),
+        _ => Err(invalid(field, "Expected a PEM certificate, starting with “-----BEGIN CERTIFICATE-----”")),
     }
 }
 
 /// The common name of the first certificate: etcd's user of that name, for whoever shows it and does not log in.
 fn common_name(pem: &str) -> Option<Arc<str>> {
-    let own = certificates("certificate", pem).ok()?.into_iter().next()?;
-    let (_, own) = X509Certificate::from_der(&own).ok()?;
-    let name = own.subject().iter_common_name().next()?.as_str().ok()?;
+    let leaf = certificates("certificate", pem).ok()?.into_iter().next()?;
+    let (_, leaf) = X509Certificate::from_der(&leaf).ok()?;
+    let name = leaf.subject().iter_common_name().next()?.as_str().ok()?;
     Some(name).filter(|name| !name.is_empty()).map(Arc::from)
 }
 
@@ -153,7 +154,7 @@ fn common_name(pem: &str) -> Option<Arc<str>> {
 pub struct Access {
     pub(crate) tls: Option<Arc<ClientConfig>>,
     /// Whom the client certificate names.
-    pub(crate) certified: Option<Arc<str>>,
+    pub(crate) certificate_user: Option<Arc<str>>,
     pub(crate) login: Option<Arc<Login>>,
 }
 
@@ -171,8 +172,8 @@ impl Access {
 
     /// The login alone: for a member that is reached without TLS and without leaving this machine.
     #[must_use]
-    pub fn login_alone(&self) -> Self {
-        Self { tls: None, certified: None, login: self.login.clone() }
+    pub fn without_tls(&self) -> Self {
+        Self { tls: None, certificate_user: None, login: self.login.clone() }
     }
 }
 
@@ -183,19 +184,21 @@ pub(crate) struct Login {
 }
 
 /// What a failed handshake means, in words.
-pub(crate) fn tls_words(error: &rustls::Error) -> Option<String> {
-    use rustls::{AlertDescription as Alert, CertificateError as Bad, Error};
-    let words = match error {
-        Error::InvalidCertificate(bad) => match bad {
-            Bad::UnknownIssuer | Bad::BadSignature => "the server certificate is not signed by the configured CA",
-            Bad::Expired | Bad::ExpiredContext { .. } => "the server certificate has expired",
-            Bad::NotValidYet | Bad::NotValidYetContext { .. } => {
+pub(crate) fn tls_error_message(error: &rustls::Error) -> Option<String> {
+    use rustls::{AlertDescription as Alert, CertificateError, Error};
+    let message = match error {
+        Error::InvalidCertificate(cause) => match cause {
+            CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+                "the server certificate is not signed by the configured CA"
+            }
+            CertificateError::Expired | CertificateError::ExpiredContext { .. } => "the server certificate has expired",
+            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
                 "the server certificate is not yet valid: check the clocks"
             }
-            Bad::NotValidForName | Bad::NotValidForNameContext { .. } => {
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
                 "the server certificate is not valid for the host in this URL"
             }
-            _ => return Some(invalid_server_certificate(bad)),
+            _ => return Some(invalid_server_certificate(cause)),
         },
         Error::AlertReceived(Alert::CertificateRequired) => {
             "the server requires a client certificate, but none is configured"
@@ -210,7 +213,7 @@ pub(crate) fn tls_words(error: &rustls::Error) -> Option<String> {
         Error::InvalidMessage(_) => "the server does not use TLS on this port: use http:// or another port",
         _ => return None,
     };
-    Some(words.to_owned())
+    Some(message.to_owned())
 }
 
 /// rustls reports the faults of common hand-made certificates only through the names of webpki's errors.
@@ -231,42 +234,46 @@ mod tests {
     use super::*;
     use quorate_testkit::pki::Pki;
 
-    fn refused(material: &Material) -> (&'static str, String) {
-        let bad = material.access().expect_err("refused");
-        (bad.field, bad.message)
+    fn validation_error(credentials: &RawCredentials) -> (&'static str, String) {
+        let error = credentials.access().expect_err("refused");
+        (error.field, error.message)
     }
 
     #[test]
-    fn what_does_not_fit_is_said_at_its_field() {
+    fn validation_errors_name_the_invalid_field() {
         let pki = Pki::new("quorate test");
-        let (one, other) = (pki.client("one"), pki.client("other"));
-        let whole = Material {
+        let (client, other_client) = (pki.client("one"), pki.client("other"));
+        let valid = RawCredentials {
             ca: pki.ca_pem(),
-            certificate: one.certificate.clone(),
-            key: one.key.as_str().into(),
-            ..Material::default()
+            certificate: client.certificate.clone(),
+            key: client.key.as_str().into(),
+            ..RawCredentials::default()
         };
-        let access = whole.access().expect("fits");
+        let access = valid.access().expect("fits");
         assert!(access.has_tls() && access.login.is_none());
-        let swapped = Material { key: other.key.as_str().into(), ..whole.clone() };
-        assert!(refused(&swapped).1.contains("does not match the certificate"));
-        assert_eq!(refused(&Material { key: "".into(), ..whole.clone() }).0, "key");
-        assert_eq!(refused(&Material { key: "-----BEGIN".into(), ..whole.clone() }).0, "key");
-        assert_eq!(refused(&Material { certificate: String::new(), ..whole.clone() }).0, "certificate");
-        assert_eq!(refused(&Material { ca: "hello".into(), ..whole.clone() }).0, "ca");
-        assert_eq!(refused(&Material { ca: String::new(), ..whole.clone() }).0, "ca");
-        assert_eq!(refused(&Material { user: "root".into(), ..Material::default() }).0, "password");
-        assert_eq!(refused(&Material { password: "x".into(), ..Material::default() }).0, "user");
-        assert!(Material::default().is_empty() && !whole.is_empty());
+        let swapped = RawCredentials { key: other_client.key.as_str().into(), ..valid.clone() };
+        assert!(validation_error(&swapped).1.contains("does not match the certificate"));
+        assert_eq!(validation_error(&RawCredentials { key: "".into(), ..valid.clone() }).0, "key");
+        assert_eq!(validation_error(&RawCredentials { key: "-----BEGIN".into(), ..valid.clone() }).0, "key");
+        assert_eq!(validation_error(&RawCredentials { certificate: String::new(), ..valid.clone() }).0, "certificate");
+        assert_eq!(validation_error(&RawCredentials { ca: "hello".into(), ..valid.clone() }).0, "ca");
+        assert_eq!(validation_error(&RawCredentials { ca: String::new(), ..valid.clone() }).0, "ca");
+        assert_eq!(
+            validation_error(&RawCredentials { user: "root".into(), ..RawCredentials::default() }).0,
+            "password"
+        );
+        assert_eq!(validation_error(&RawCredentials { password: "x".into(), ..RawCredentials::default() }).0, "user");
+        assert!(RawCredentials::default().is_empty() && !valid.is_empty());
     }
 
     #[test]
-    fn sealed_text_comes_back_and_says_nothing_when_printed() {
-        let material = Material { user: "root".into(), password: "s3cret-words".into(), ..Material::default() };
-        let back = Material::read(&material.to_text()).expect("read");
-        assert_eq!(back.password.expose_secret(), "s3cret-words");
-        let printed = format!("{:?}", back.access().expect("fits"));
+    fn credentials_round_trip_and_debug_hides_secrets() {
+        let credentials =
+            RawCredentials { user: "root".into(), password: "s3cret-words".into(), ..RawCredentials::default() };
+        let parsed = RawCredentials::from_text(&credentials.to_text()).expect("read");
+        assert_eq!(parsed.password.expose_secret(), "s3cret-words");
+        let printed = format!("{:?}", parsed.access().expect("fits"));
         assert_eq!(printed, "Access { tls: false, login: true }");
-        assert!(Material::read(&"no json".into()).is_err());
+        assert!(RawCredentials::from_text(&"no json".into()).is_err());
     }
 }

@@ -27,7 +27,7 @@ impl MemberClient {
     /// # Errors
     /// [`EtcdError`]; while it is enabled, etcd requires the role `root` for this and all other methods here.
     pub async fn auth_enabled(&self) -> Result<bool, EtcdError> {
-        self.on_line(DEADLINE, wire::auth_enabled).await
+        self.call_raw(DEADLINE, wire::auth_enabled).await
     }
 
     /// All users and roles.
@@ -80,7 +80,7 @@ impl MemberClient {
     pub async fn add_user(&self, name: &str, password: &SecretString) -> Result<bool, EtcdError> {
         let added = self
             .call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_add(name, password.expose_secret(), None).await?));
-        tolerate(added.await, "user name already exists")
+        ignore_noop(added.await, "user name already exists")
     }
 
     /// Changes a user's password, which ends the user's sessions.
@@ -101,7 +101,7 @@ impl MemberClient {
     /// [`EtcdError`].
     pub async fn delete_user(&self, name: &str) -> Result<(), EtcdError> {
         let deleted = self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_delete(name).await?)).await;
-        tolerate(deleted, "user name not found").map(drop)
+        ignore_noop(deleted, "user name not found").map(drop)
     }
 
     /// Grants a role to a user.
@@ -119,7 +119,7 @@ impl MemberClient {
     pub async fn revoke_role(&self, user: &str, role: &str) -> Result<(), EtcdError> {
         let revoked =
             self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_revoke_role(user, role).await?)).await;
-        tolerate(revoked, "role is not granted to the user").map(drop)
+        ignore_noop(revoked, "role is not granted to the user").map(drop)
     }
 
     /// Adds a role unless it exists.
@@ -128,7 +128,7 @@ impl MemberClient {
     /// [`EtcdError`].
     pub async fn add_role(&self, name: &str) -> Result<(), EtcdError> {
         let added = self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().role_add(name).await?)).await;
-        tolerate(added, "role name already exists").map(drop)
+        ignore_noop(added, "role name already exists").map(drop)
     }
 
     /// Deletes a role if it exists; its users lose it.
@@ -137,19 +137,19 @@ impl MemberClient {
     /// [`EtcdError`].
     pub async fn delete_role(&self, name: &str) -> Result<(), EtcdError> {
         let deleted = self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().role_delete(name).await?)).await;
-        tolerate(deleted, "role name not found").map(drop)
+        ignore_noop(deleted, "role name not found").map(drop)
     }
 
     /// Gives a role exactly these permissions. Grants come first, so that clients keep the access that both lists allow.
     ///
     /// # Errors
     /// [`EtcdError`].
-    pub async fn set_permissions(&self, role: &str, wanted: &[EtcdPermission]) -> Result<(), EtcdError> {
+    pub async fn set_permissions(&self, role: &str, desired: &[EtcdPermission]) -> Result<(), EtcdError> {
         self.call(DEADLINE, async |etcd| {
             let mut auth = etcd.auth_client();
             let before = auth.role_get(role).await?.permissions();
             let current: Vec<EtcdPermission> = before.iter().map(read_permission).collect();
-            for permission in wanted {
+            for permission in desired {
                 if !current.contains(permission) {
                     auth.role_grant_permission(role, write_permission(permission)).await?;
                 }
@@ -157,8 +157,8 @@ impl MemberClient {
             for old in before {
                 // A grant for the same range has replaced the old access already.
                 let range = (old.key().to_vec(), old.range_end().to_vec());
-                let kept = wanted.contains(&read_permission(&old)) || wanted.iter().any(|new| new.range() == range);
-                if !kept {
+                let keep = desired.contains(&read_permission(&old)) || desired.iter().any(|new| new.range() == range);
+                if !keep {
                     let end = RoleRevokePermissionOptions::new().with_range_end(range.1);
                     auth.role_revoke_permission(role, range.0, Some(end)).await?;
                 }
@@ -182,10 +182,10 @@ impl MemberClient {
 }
 
 /// Whether the request changed something; `done` is etcd's error for a change that is not needed.
-fn tolerate<T>(result: Result<T, EtcdError>, done: &str) -> Result<bool, EtcdError> {
+fn ignore_noop<T>(result: Result<T, EtcdError>, noop_error: &str) -> Result<bool, EtcdError> {
     match result {
         Ok(_) => Ok(true),
-        Err(EtcdError::Refused { message, .. }) if message.contains(done) => Ok(false),
+        Err(EtcdError::Refused { message, .. }) if message.contains(noop_error) => Ok(false),
         Err(error) => Err(error),
     }
 }
@@ -196,7 +196,7 @@ fn read_permission(permission: &Permission) -> EtcdPermission {
         PermissionType::Write => EtcdAccess::Write,
         PermissionType::Readwrite => EtcdAccess::ReadWrite,
     };
-    EtcdPermission::of_range(permission.key(), permission.range_end(), access)
+    EtcdPermission::from_range(permission.key(), permission.range_end(), access)
 }
 
 fn write_permission(permission: &EtcdPermission) -> Permission {

@@ -2,10 +2,10 @@
 //! out of time leaves its connection behind, so that the next one dials anew instead of waiting for TCP to give up.
 
 use crate::{
+    connection::Connection,
     endpoint::MemberEndpoint,
     error::EtcdError,
-    http::{self, HealthAnswer},
-    line::Line,
+    http::{self, HealthResponse},
     members::{Consistency, MemberList},
     status::StatusReply,
     wire,
@@ -20,10 +20,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
 /// Between two looks whether a learner has heard of a login.
-const HEARD: Duration = Duration::from_millis(20);
+const LEARNER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The deadline of a request on a new connection, including the TLS handshake.
-const PROBE: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Talks to one member. Cheap to clone; clones share the connection.
 #[derive(Clone)]
@@ -65,10 +65,10 @@ impl MemberClient {
     /// # Errors
     /// [`EtcdError`]; dropping the future gives the request up.
     pub async fn status(&self, deadline: Duration) -> Result<StatusReply, EtcdError> {
-        let asked = Instant::now();
+        let started = Instant::now();
         self.call(deadline, async |etcd| {
             let reply = etcd.maintenance_client().status().await?;
-            StatusReply::read(&reply, asked.elapsed())
+            StatusReply::from_response(&reply, started.elapsed())
         })
         .await
         .map_err(crate::status::explain_denial)
@@ -79,17 +79,19 @@ impl MemberClient {
     ///
     /// # Errors
     /// [`EtcdError`], of either member; each of them may take as long as `deadline`.
-    pub async fn status_by(&self, voter: &Self, deadline: Duration) -> Result<StatusReply, EtcdError> {
+    pub async fn learner_status(&self, voter: &Self, deadline: Duration) -> Result<StatusReply, EtcdError> {
         let channel = voter.state().channel.clone();
-        if let Some(token) = bounded(deadline, voter.log_in(&channel)).await? {
+        if let Some(token) = with_deadline(deadline, voter.log_in(&channel)).await? {
             self.state().token = Some(token);
         }
         // The login reaches the learner by the log, and until then it refuses as it did before.
         let until = Instant::now() + deadline;
         loop {
             match self.status(deadline).await {
-                Err(error) if error.is_for_voters() && Instant::now() < until => sleep(HEARD).await,
-                answer => return answer,
+                Err(error) if error.is_unsupported_by_learner() && Instant::now() < until => {
+                    sleep(LEARNER_POLL_INTERVAL).await
+                }
+                result => return result,
             }
         }
     }
@@ -100,7 +102,10 @@ impl MemberClient {
     /// [`EtcdError`]; without quorum a linearizable list ends in `Deadline`, `NoLeader` or `NoMajority`.
     pub async fn members(&self, consistency: Consistency, deadline: Duration) -> Result<MemberList, EtcdError> {
         let linearizable = consistency == Consistency::Linearizable;
-        self.on_line(deadline, async |line| MemberList::read(wire::member_list(line, linearizable).await?)).await
+        self.call_raw(deadline, async |connection| {
+            MemberList::from_response(wire::member_list(connection, linearizable).await?)
+        })
+        .await
     }
 
     /// Writes `value` at `key`, as the proof that the cluster takes writes through this member.
@@ -143,32 +148,32 @@ impl MemberClient {
     pub async fn call<T>(
         &self,
         deadline: Duration,
-        ask: impl AsyncFnOnce(etcd_client::Client) -> Result<T, EtcdError> + Clone,
+        request: impl AsyncFnOnce(etcd_client::Client) -> Result<T, EtcdError> + Clone,
     ) -> Result<T, EtcdError> {
-        self.on_line(deadline, async move |line| ask(client(line).await?).await).await
+        self.call_raw(deadline, async move |connection| request(client(connection).await?).await).await
     }
 
     /// What `/health?serializable=true` says: the member's own health without asking the others, and without a login.
     ///
     /// # Errors
     /// [`EtcdError`].
-    pub async fn health(&self, deadline: Duration) -> Result<HealthAnswer, EtcdError> {
-        let body = bounded(deadline, http::get(&self.shared.endpoint, "/health?serializable=true")).await?;
+    pub async fn health(&self, deadline: Duration) -> Result<HealthResponse, EtcdError> {
+        let body = with_deadline(deadline, http::get(&self.shared.endpoint, "/health?serializable=true")).await?;
         serde_json::from_str(&body).map_err(|e| EtcdError::Malformed(format!("health check: {e}")))
     }
 
     /// Connects as a new client would. If that fails, the open connection is dropped, so that the next call reports the cause.
     pub async fn probe_new_connection(&self) {
         let generation = self.state().generation;
-        let answer = bounded(PROBE, http::get(&self.shared.endpoint, "/version")).await;
-        if answer.is_err_and(|error| error.is_silence()) {
-            self.redial(generation);
+        let result = with_deadline(PROBE_TIMEOUT, http::get(&self.shared.endpoint, "/version")).await;
+        if result.is_err_and(|error| error.is_unresponsive()) {
+            self.reconnect(generation);
         }
     }
 
     /// Whether the member serves the v2 API and has keys there. Snapshots do not contain them.
     pub async fn has_v2_keys(&self) -> bool {
-        let body = bounded(PROBE, http::get(&self.shared.endpoint, "/v2/keys")).await;
+        let body = with_deadline(PROBE_TIMEOUT, http::get(&self.shared.endpoint, "/v2/keys")).await;
         let listing = body.ok().and_then(|body| serde_json::from_str::<serde_json::Value>(&body).ok());
         // 110: v2 authentication is on, so the store is in use.
         listing.is_some_and(|listing| listing["node"]["nodes"][0].is_object() || listing["errorCode"] == 110)
@@ -179,49 +184,49 @@ impl MemberClient {
     /// # Errors
     /// [`EtcdError`].
     pub async fn metrics(&self, deadline: Duration) -> Result<String, EtcdError> {
-        bounded(deadline, http::get(&self.shared.endpoint, "/metrics")).await
+        with_deadline(deadline, http::get(&self.shared.endpoint, "/metrics")).await
     }
 
-    pub(crate) async fn on_line<T>(
+    pub(crate) async fn call_raw<T>(
         &self,
         deadline: Duration,
-        ask: impl AsyncFnOnce(Line) -> Result<T, EtcdError> + Clone,
+        request: impl AsyncFnOnce(Connection) -> Result<T, EtcdError> + Clone,
     ) -> Result<T, EtcdError> {
-        let (generation, line) = {
+        let (generation, connection) = {
             let state = self.state();
-            (state.generation, Line { channel: state.channel.clone(), token: state.token.clone() })
+            (state.generation, Connection { channel: state.channel.clone(), token: state.token.clone() })
         };
         // Log in only when etcd requires it, because a login needs quorum.
-        let answer = bounded(deadline, async {
+        let result = with_deadline(deadline, async {
             // On the heap: two calls and what may come between would else lie side by side in every future around this one.
-            match Box::pin(ask.clone()(line.clone())).await {
+            match Box::pin(request.clone()(connection.clone())).await {
                 Err(error @ EtcdError::Unreachable { .. }) => {
-                    Err(error.or_told(Box::pin(self.shared.endpoint.refusal()).await))
+                    Err(error.or_probe_error(Box::pin(self.shared.endpoint.probe_tls_error()).await))
                 }
-                Err(error) if error.wants_login(line.token.is_some()) => {
-                    match Box::pin(self.log_in(&line.channel)).await? {
-                        None if line.token.is_none() => Err(error),
+                Err(error) if error.needs_login(connection.token.is_some()) => {
+                    match Box::pin(self.log_in(&connection.channel)).await? {
+                        None if connection.token.is_none() => Err(error),
                         // Early 3.5 releases reject a token from before authentication was disabled.
-                        token => Box::pin(ask(Line { token, ..line })).await,
+                        token => Box::pin(request(Connection { token, ..connection })).await,
                     }
                 }
-                answer => answer,
+                result => result,
             }
         })
         .await;
-        if matches!(answer, Err(EtcdError::Deadline { .. })) {
-            self.redial(generation);
+        if matches!(result, Err(EtcdError::Deadline { .. })) {
+            self.reconnect(generation);
         }
-        answer
+        result
     }
 
     /// A token from etcd; none when this client has no login, or authentication is disabled.
     async fn log_in(&self, channel: &Channel) -> Result<Option<HeaderValue>, EtcdError> {
         let endpoint = &self.shared.endpoint;
         // Whoever gave certificates wants the password to travel by TLS only.
-        let in_clear = endpoint.access.has_tls() && !endpoint.url.starts_with("https:");
-        let Some(login) = endpoint.access.login.as_ref().filter(|_| !in_clear) else { return Ok(None) };
-        let etcd = client(Line { channel: channel.clone(), token: None }).await?;
+        let is_plaintext = endpoint.access.has_tls() && !endpoint.url.starts_with("https:");
+        let Some(login) = endpoint.access.login.as_ref().filter(|_| !is_plaintext) else { return Ok(None) };
+        let etcd = client(Connection { channel: channel.clone(), token: None }).await?;
         let (user, password) = (login.user.clone(), login.password.expose_secret().to_owned());
         let reply = match etcd.auth_client().authenticate(user, password).await.map_err(EtcdError::from) {
             Err(EtcdError::Refused { message, .. }) if message.contains("authentication is not enabled") => {
@@ -238,7 +243,7 @@ impl MemberClient {
     }
 
     /// Leaves the line of `generation` behind; a later one (another call was quicker) stays.
-    fn redial(&self, generation: u64) {
+    fn reconnect(&self, generation: u64) {
         let mut state = self.state();
         if state.generation == generation {
             state.generation = generation.wrapping_add(1);
@@ -252,10 +257,13 @@ impl MemberClient {
 }
 
 /// etcd-client on a line. Without a user of its own this only wraps the channel; it does not dial.
-async fn client(line: Line) -> Result<etcd_client::Client, EtcdError> {
-    Ok(etcd_client::Client::from_channel(line.any(), None).await?)
+async fn client(connection: Connection) -> Result<etcd_client::Client, EtcdError> {
+    Ok(etcd_client::Client::from_channel(connection.into_client_channel(), None).await?)
 }
 
-async fn bounded<T>(deadline: Duration, ask: impl Future<Output = Result<T, EtcdError>>) -> Result<T, EtcdError> {
-    timeout(deadline, ask).await.unwrap_or(Err(EtcdError::Deadline { deadline }))
+async fn with_deadline<T>(
+    deadline: Duration,
+    request: impl Future<Output = Result<T, EtcdError>>,
+) -> Result<T, EtcdError> {
+    timeout(deadline, request).await.unwrap_or(Err(EtcdError::Deadline { deadline }))
 }

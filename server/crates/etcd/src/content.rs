@@ -6,26 +6,26 @@ use crate::{
     client::MemberClient,
     error::EtcdError,
     kv::{Pair, Range, RangeEnd, RangeReply},
-    stride::{FIRST, Size, less},
-    window::{Window, after},
+    pager::{INITIAL_LIMIT, PageSize, reduced_limit},
+    window::{Window, next_start},
 };
-use quorate_domain::{snapshots::Content, wide::Wide};
+use quorate_domain::{json_u64::JsonU64, snapshots::ContentSummary};
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 use tokio::task::spawn_blocking;
 
 /// How long etcd may take for one page: some megabytes, of a disk that may be busy.
-const ANSWER: Duration = Duration::from_secs(30);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pages large enough that asking costs little beside reading.
-const SIZE: Size = Size { bytes: 4 << 20, growth: 8, most: 10_000 };
+const PAGE_SIZE: PageSize = PageSize { bytes: 4 << 20, max_growth: 8, max_keys: 10_000 };
 
 /// What is in a cluster, and at which revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContentAt {
     /// The revision that was gone through.
-    pub revision: Wide,
+    pub revision: JsonU64,
     /// What was there.
-    pub content: Content,
+    pub content: ContentSummary,
 }
 
 /// Goes through all live keys of a member's cluster, at `revision`, or as they are now. It keeps one core busy for some seconds a
@@ -34,40 +34,47 @@ pub struct ContentAt {
 /// # Errors
 /// [`EtcdError`], among them one that [`EtcdError::is_compacted`] and one that [`EtcdError::is_denied`]; dropping the future gives
 /// it up.
-pub async fn content(client: &MemberClient, revision: Option<Wide>) -> Result<ContentAt, EtcdError> {
-    content_by(client, revision, SIZE).await
+pub async fn content(client: &MemberClient, revision: Option<JsonU64>) -> Result<ContentAt, EtcdError> {
+    content_with_page_size(client, revision, PAGE_SIZE).await
 }
 
 /// The same in pages of another size.
 ///
 /// # Errors
 /// As [`content`].
-pub async fn content_by(client: &MemberClient, revision: Option<Wide>, size: Size) -> Result<ContentAt, EtcdError> {
+pub async fn content_with_page_size(
+    client: &MemberClient,
+    revision: Option<JsonU64>,
+    size: PageSize,
+) -> Result<ContentAt, EtcdError> {
     let revision = revision.map_or(0, |revision| i64::try_from(revision.0).unwrap_or(i64::MAX));
-    let (mut limit, mut end) = (FIRST, RangeEnd::Last);
-    let mut reply = page(client, Range { revision, end: end.clone(), ..Range::default() }, &mut limit).await?;
+    let (mut limit, mut end) = (INITIAL_LIMIT, RangeEnd::Last);
+    let mut reply = read_page(client, Range { revision, end: end.clone(), ..Range::default() }, &mut limit).await?;
     // A client that asks for revision 7 is told in which revision the cluster is, and still gets that of 7.
     let revision = if revision == 0 { reply.revision } else { revision };
     let mut window = Window::ALL;
-    let mut sum = Sum::default();
-    while let Some(from) = after(&reply, end) {
-        window.had(&reply, limit);
-        limit = size.limit_after(&reply.pairs, limit);
+    let mut hasher = ContentHasher::default();
+    while let Some(from) = next_start(&reply, end) {
+        window.adapt(&reply, limit);
+        limit = size.next_limit(&reply.pairs, limit);
         end = window.end(&from);
         // This member has shown the revision: the others need not be asked about it again.
         let next = Range { from, end: end.clone(), revision, serializable: true, ..Range::default() };
-        let (added, replied) = tokio::join!(sum.add(reply), page(client, next, &mut limit));
-        (sum, reply) = (added?, replied?);
+        let (added, next_reply) = tokio::join!(hasher.add(reply), read_page(client, next, &mut limit));
+        (hasher, reply) = (added?, next_reply?);
     }
-    Ok(ContentAt { revision: Wide(u64::try_from(revision).unwrap_or_default()), content: sum.add(reply).await?.end() })
+    Ok(ContentAt {
+        revision: JsonU64(u64::try_from(revision).unwrap_or_default()),
+        content: hasher.add(reply).await?.finish(),
+    })
 }
 
 /// A page of at most `limit` keys, which becomes less when so many are too much for one answer.
-async fn page(client: &MemberClient, mut range: Range, limit: &mut usize) -> Result<RangeReply, EtcdError> {
+async fn read_page(client: &MemberClient, mut range: Range, limit: &mut usize) -> Result<RangeReply, EtcdError> {
     loop {
         range.limit = i64::try_from(*limit).unwrap_or(i64::MAX);
-        match client.range(&range, ANSWER).await {
-            Err(error) => *limit = less(*limit, &error).ok_or(error)?,
+        match client.range(&range, PAGE_TIMEOUT).await {
+            Err(error) => *limit = reduced_limit(*limit, &error).ok_or(error)?,
             reply => return reply,
         }
     }
@@ -75,36 +82,36 @@ async fn page(client: &MemberClient, mut range: Range, limit: &mut usize) -> Res
 
 /// What was gone through so far.
 #[derive(Default)]
-struct Sum {
+struct ContentHasher {
     keys: u64,
     hash: Sha256,
 }
 
-impl Sum {
+impl ContentHasher {
     /// Off the runtime: a page is some megabytes.
     async fn add(mut self, reply: RangeReply) -> Result<Self, EtcdError> {
         let added = spawn_blocking(move || {
-            reply.pairs.iter().for_each(|pair| self.pair(pair));
+            reply.pairs.iter().for_each(|pair| self.add_pair(pair));
             self
         });
         added.await.map_err(|error| EtcdError::Malformed(format!("internal console error ({error})")))
     }
 
-    fn pair(&mut self, pair: &Pair) {
+    fn add_pair(&mut self, pair: &Pair) {
         self.keys += 1;
-        self.bytes(&pair.key);
-        self.bytes(&pair.value);
+        self.add_bytes(&pair.key);
+        self.add_bytes(&pair.value);
         self.hash.update(pair.mod_revision.to_le_bytes());
     }
 
-    fn bytes(&mut self, bytes: &[u8]) {
+    fn add_bytes(&mut self, bytes: &[u8]) {
         // etcd takes no message of 4 GiB.
         self.hash.update(u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_le_bytes());
         self.hash.update(bytes);
     }
 
-    fn end(self) -> Content {
-        Content { keys: Wide(self.keys), digest: hex::encode(self.hash.finalize()) }
+    fn finish(self) -> ContentSummary {
+        ContentSummary { keys: JsonU64(self.keys), digest: hex::encode(self.hash.finalize()) }
     }
 }
 
@@ -112,31 +119,31 @@ impl Sum {
 mod tests {
     use super::*;
 
-    fn of(pairs: &[(&str, &str, i64)]) -> Content {
-        let mut sum = Sum::default();
+    fn content_of(pairs: &[(&str, &str, i64)]) -> ContentSummary {
+        let mut hasher = ContentHasher::default();
         for (key, value, mod_revision) in pairs {
             let (key, value) = (key.as_bytes().to_vec(), value.as_bytes().to_vec());
-            sum.pair(&Pair { key, value, mod_revision: *mod_revision, ..Pair::default() });
+            hasher.add_pair(&Pair { key, value, mod_revision: *mod_revision, ..Pair::default() });
         }
-        sum.end()
+        hasher.finish()
     }
 
     #[test]
-    fn a_byte_is_never_taken_for_one_of_its_neighbour() {
-        let one = of(&[("a", "bc", 1)]);
+    fn digest_distinguishes_field_boundaries() {
+        let baseline = content_of(&[("a", "bc", 1)]);
         for other in [&[("ab", "c", 1)][..], &[("a", "bc", 2)], &[("a", "b", 1)], &[("a", "bc", 1), ("d", "", 1)], &[]]
         {
-            assert_ne!(of(other).digest, one.digest, "{other:?}");
+            assert_ne!(content_of(other).digest, baseline.digest, "{other:?}");
         }
-        assert_ne!(of(&[("a", "", i64::MAX)]).digest, of(&[("a", "", i64::MAX - 1)]).digest);
+        assert_ne!(content_of(&[("a", "", i64::MAX)]).digest, content_of(&[("a", "", i64::MAX - 1)]).digest);
     }
 
     #[test]
-    fn the_digest_is_the_one_that_is_documented() {
+    fn digest_matches_the_documented_format() {
         // printf '\x01\0\0\0a\x02\0\0\0bc\x07\0\0\0\0\0\0\0' | sha256sum
-        let known = "dc86fb90d7bfc408528241f4af817eafd967f5526b09c879a17185819882c6bb";
-        let content = of(&[("a", "bc", 7)]);
-        assert_eq!((content.keys, content.digest.as_str()), (Wide(1), known));
-        assert_eq!(of(&[]).digest, "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
+        let expected = "dc86fb90d7bfc408528241f4af817eafd967f5526b09c879a17185819882c6bb";
+        let content = content_of(&[("a", "bc", 7)]);
+        assert_eq!((content.keys, content.digest.as_str()), (JsonU64(1), expected));
+        assert_eq!(content_of(&[]).digest, "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
     }
 }

@@ -13,10 +13,10 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 /// How long one attempt to connect may take; calls with a shorter deadline end sooner.
-const CONNECT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pings on a connection that waits for an answer. etcd refuses a client that pings more often than every 5 s.
-const PING_EVERY: Duration = Duration::from_secs(6);
-const PING_ANSWER: Duration = Duration::from_secs(3);
+const PING_INTERVAL: Duration = Duration::from_secs(6);
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The way to a member's client port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -58,24 +58,24 @@ impl MemberEndpoint {
 
     /// The user that etcd takes this client for, where it knows users: that of the login, or else whom the client certificate names.
     pub(crate) fn user(&self) -> Option<&str> {
-        let certified = self.access.certified.as_deref().filter(|_| self.url.starts_with("https:"));
-        self.access.login.as_ref().map(|login| login.user.as_str()).or(certified)
+        let certificate_user = self.access.certificate_user.as_deref().filter(|_| self.url.starts_with("https:"));
+        self.access.login.as_ref().map(|login| login.user.as_str()).or(certificate_user)
     }
 
     /// The URL, checked.
     fn uri(&self) -> Result<Uri, EtcdError> {
-        let bad = |reason: &str| EtcdError::BadUrl { url: self.url.clone(), reason: reason.to_owned() };
-        let uri: Uri = self.url.parse().map_err(|_| bad("the syntax is invalid"))?;
+        let invalid = |reason: &str| EtcdError::BadUrl { url: self.url.clone(), reason: reason.to_owned() };
+        let uri: Uri = self.url.parse().map_err(|_| invalid("the syntax is invalid"))?;
         match uri.scheme_str() {
             Some("http") => {}
             Some("https") if self.access.has_tls() => {}
             Some("https") => {
-                return Err(bad("https:// requires a CA certificate, but none is configured for this cluster"));
+                return Err(invalid("https:// requires a CA certificate, but none is configured for this cluster"));
             }
-            _ => return Err(bad("the scheme must be http:// or https://")),
+            _ => return Err(invalid("the scheme must be http:// or https://")),
         }
         if uri.host().is_none_or(str::is_empty) {
-            return Err(bad("the host is missing"));
+            return Err(invalid("the host is missing"));
         }
         Ok(uri)
     }
@@ -93,9 +93,9 @@ impl MemberEndpoint {
         };
         Ok(Endpoint::from(plain)
             .origin(uri)
-            .connect_timeout(CONNECT)
-            .http2_keep_alive_interval(PING_EVERY)
-            .keep_alive_timeout(PING_ANSWER))
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_TIMEOUT))
     }
 
     /// A fresh channel that connects at its first call. Needs a tokio runtime around it.
@@ -112,19 +112,19 @@ impl MemberEndpoint {
 
     /// Why a member that speaks TLS closes the connection; none when it does not. In TLS 1.3 a member tells what it thinks
     /// of the client's certificate after the handshake, where a gRPC client only sees that the connection is gone.
-    pub(crate) async fn refusal(&self) -> Option<EtcdError> {
+    pub(crate) async fn probe_tls_error(&self) -> Option<EtcdError> {
         if !self.url.starts_with("https:") {
             return None;
         }
-        let ask = async {
+        let probe = async {
             let mut stream = self.stream(b"http/1.1").await?;
-            let told = async {
+            let first_byte = async {
                 stream.write_all(b"GET /health HTTP/1.0\r\n\r\n").await?;
                 stream.read_u8().await
             };
-            told.await.map_err(|e| EtcdError::unreachable(Box::new(e)))
+            first_byte.await.map_err(|e| EtcdError::unreachable(Box::new(e)))
         };
-        ask.await.err()
+        probe.await.err()
     }
 
     /// A connection that speaks `protocol` (ALPN's name; without TLS nobody asks).
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_http_urls_with_a_host_are_taken() {
+    fn accepts_only_http_urls_with_a_host() {
         for good in ["http://10.0.0.1:2379", "http://[::1]:2379", "http://node-1:2379/"] {
             assert!(MemberEndpoint::direct(good).transport().is_ok(), "{good}");
         }

@@ -1,7 +1,7 @@
 //! Why a member did not do what was asked, in words an operator can act on. Invariant: a text names the cause, not the
 //! library; the library's own error is the `source`.
 
-use crate::access::tls_words;
+use crate::access::tls_error_message;
 use std::{error::Error, io, time::Duration};
 use tonic::{Code, Status};
 
@@ -26,7 +26,7 @@ pub enum EtcdError {
         source: Box<dyn Error + Send + Sync>,
     },
     /// The answer did not come in time. A write may still have happened.
-    #[error("timed out after {}", seconds(*deadline))]
+    #[error("timed out after {}", format_deadline(*deadline))]
     Deadline {
         /// What was allowed.
         deadline: Duration,
@@ -55,7 +55,7 @@ pub enum EtcdError {
 
 impl EtcdError {
     /// Whether the member itself could not be talked to, so that dialling anew may help.
-    pub fn is_silence(&self) -> bool {
+    pub fn is_unresponsive(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::Deadline { .. })
     }
 
@@ -70,95 +70,95 @@ impl EtcdError {
 
     /// Whether the revision that was asked for is compacted away.
     pub fn is_compacted(&self) -> bool {
-        self.is_refusal("required revision has been compacted")
+        self.is_refused_with("required revision has been compacted")
     }
 
     /// Whether the cluster has not come to the revision that was asked for; after a restore it may be one that it had.
-    pub fn is_ahead(&self) -> bool {
-        self.is_refusal("required revision is a future revision")
+    pub fn is_future_revision(&self) -> bool {
+        self.is_refused_with("required revision is a future revision")
     }
 
     /// Whether the database is full (NOSPACE).
     pub fn is_out_of_space(&self) -> bool {
-        self.is_refusal("database space exceeded")
+        self.is_refused_with("database space exceeded")
     }
 
     /// Whether the user may not.
     pub fn is_denied(&self) -> bool {
-        self.is_refusal("permission denied")
+        self.is_refused_with("permission denied")
     }
 
     /// Whether a login is missing, is not taken, or may not do what was asked.
-    pub fn is_about_login(&self) -> bool {
-        let words = [
+    pub fn is_auth_error(&self) -> bool {
+        let patterns = [
             "user name is empty",
             "user name not found",
             "auth: user not found",
             "authentication failed",
             "invalid auth token",
         ];
-        self.is_denied() || words.iter().any(|words| self.is_refusal(words))
+        self.is_denied() || patterns.iter().any(|patterns| self.is_refused_with(patterns))
     }
 
     /// Whether etcd rejected the user name or password.
     pub fn is_wrong_password(&self) -> bool {
-        self.is_refusal("authentication failed")
+        self.is_refused_with("authentication failed")
     }
 
     /// Whether a learner was asked for what only voters do. It tells its status and what it has itself, and logs nobody in.
-    pub fn is_for_voters(&self) -> bool {
-        self.is_refusal("rpc not supported for learner")
+    pub fn is_unsupported_by_learner(&self) -> bool {
+        self.is_refused_with("rpc not supported for learner")
     }
 
     /// Whether there is no user of the name that was asked for.
-    pub(crate) fn is_no_user(&self) -> bool {
-        self.is_refusal("user name not found")
+    pub(crate) fn is_user_not_found(&self) -> bool {
+        self.is_refused_with("user name not found")
     }
 
     /// Whether the member's release does not know the request.
-    pub(crate) fn is_unknown_call(&self) -> bool {
+    pub(crate) fn is_unimplemented(&self) -> bool {
         matches!(self, Self::Refused { code: Code::Unimplemented, .. })
     }
 
     /// Whether the request is larger than the member takes (`--max-request-bytes`).
     pub fn is_too_large(&self) -> bool {
         // Beyond 512 KiB over the limit, gRPC rejects the message before etcd sees it.
-        self.is_refusal("request is too large") || self.is_refusal("message larger than max")
+        self.is_refused_with("request is too large") || self.is_refused_with("message larger than max")
     }
 
     /// Whether the lease that was named has ended or never was.
-    pub fn is_lease_gone(&self) -> bool {
-        self.is_refusal("requested lease not found")
+    pub fn is_lease_not_found(&self) -> bool {
+        self.is_refused_with("requested lease not found")
     }
 
     /// Whether etcd said no with these words (`api/v3rpc/rpctypes/error.go`).
-    fn is_refusal(&self, words: &str) -> bool {
-        matches!(self, Self::Refused { message, .. } if message.contains(words))
+    fn is_refused_with(&self, text: &str) -> bool {
+        matches!(self, Self::Refused { message, .. } if message.contains(text))
     }
 
     /// A watch that etcd ended, in its words.
-    pub(crate) fn refused_watch(message: String) -> Self {
+    pub(crate) fn watch_canceled(message: String) -> Self {
         Self::Refused { code: Code::Cancelled, message }
     }
 
     /// Whether a login is missing or has run out; such a request had no effect.
-    pub(crate) fn wants_login(&self, logged_in: bool) -> bool {
+    pub(crate) fn needs_login(&self, logged_in: bool) -> bool {
         let Self::Refused { message, .. } = self else { return false };
-        let any = |words: &[&str]| words.iter().any(|w| message.contains(w));
+        let contains_any = |patterns: &[&str]| patterns.iter().any(|w| message.contains(w));
         // etcd's words in `api/v3rpc/rpctypes/error.go`, and for a snapshot those of `server/auth/store.go`; whoever is logged in and may
         // not is told so.
-        any(&["user name is empty", "invalid auth token", "revision of auth store is old"])
+        contains_any(&["user name is empty", "invalid auth token", "revision of auth store is old"])
             // Without a login, the name in the client's certificate counts as one, and need not be a user's.
-            || (!logged_in && any(&["permission denied", "user name not found", "auth: user not found"]))
+            || (!logged_in && contains_any(&["permission denied", "user name not found", "auth: user not found"]))
     }
 
     /// This error, or what dialling anew `told`, which may say more: never that nothing was sent when something was.
-    pub(crate) fn or_told(self, told: Option<Self>) -> Self {
-        told.filter(|told| told.may_have_happened() || !self.may_have_happened()).unwrap_or(self)
+    pub(crate) fn or_probe_error(self, probe_error: Option<Self>) -> Self {
+        probe_error.filter(|probe_error| probe_error.may_have_happened() || !self.may_have_happened()).unwrap_or(self)
     }
 
     pub(crate) fn unreachable(source: Box<dyn Error + Send + Sync>) -> Self {
-        Self::Unreachable { reason: reason(source.as_ref()), source }
+        Self::Unreachable { reason: root_cause_message(source.as_ref()), source }
     }
 }
 
@@ -195,19 +195,19 @@ impl From<etcd_client::Error> for EtcdError {
 }
 
 /// The innermost cause that says something, in words.
-fn reason(error: &(dyn Error + 'static)) -> String {
+fn root_cause_message(error: &(dyn Error + 'static)) -> String {
     let mut last = error.to_string();
     let mut cause = Some(error);
     while let Some(e) = cause {
         last = e.to_string();
         if let Some(io) = e.downcast_ref::<io::Error>() {
             // An io::Error shows its own inside by `get_ref` only.
-            let tls = io.get_ref().and_then(|inside| inside.downcast_ref::<rustls::Error>());
-            if let Some(words) = tls.and_then(tls_words) {
-                return words;
+            let tls = io.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+            if let Some(message) = tls.and_then(tls_error_message) {
+                return message;
             }
-            if let Some(words) = io_words(io.kind()) {
-                return words.to_owned();
+            if let Some(message) = io_error_message(io.kind()) {
+                return message.to_owned();
             }
         }
         if let Some(hyper) = e.downcast_ref::<hyper::Error>()
@@ -230,7 +230,7 @@ const NO_ROUTE: &str = "no route to host";
 const NO_CONNECTION: &str = "connection timed out";
 const NO_TUNNEL: &str = "the SSH tunnel is closed";
 
-fn io_words(kind: io::ErrorKind) -> Option<&'static str> {
+fn io_error_message(kind: io::ErrorKind) -> Option<&'static str> {
     Some(match kind {
         io::ErrorKind::ConnectionRefused => REFUSED,
         io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable => NO_ROUTE,
@@ -245,7 +245,7 @@ fn io_words(kind: io::ErrorKind) -> Option<&'static str> {
     })
 }
 
-fn seconds(deadline: Duration) -> String {
+fn format_deadline(deadline: Duration) -> String {
     match deadline.as_millis() {
         ms if ms % 1000 == 0 => format!("{} s", ms / 1000),
         ms => format!("{ms} ms"),
@@ -257,45 +257,48 @@ mod tests {
     use super::*;
 
     #[test]
-    fn etcds_own_words_are_told_apart_from_a_dead_connection() {
-        let own = |code, text: &str| EtcdError::from(Status::new(code, text));
-        assert!(matches!(own(Code::Unavailable, "etcdserver: no leader"), EtcdError::NoLeader));
-        assert!(matches!(own(Code::Unavailable, "etcdserver: leader changed"), EtcdError::NoLeader));
-        assert!(matches!(own(Code::Unavailable, "etcdserver: request timed out"), EtcdError::NoMajority { .. }));
+    fn distinguishes_etcd_errors_from_connection_errors() {
+        let etcd_error = |code, text: &str| EtcdError::from(Status::new(code, text));
+        assert!(matches!(etcd_error(Code::Unavailable, "etcdserver: no leader"), EtcdError::NoLeader));
+        assert!(matches!(etcd_error(Code::Unavailable, "etcdserver: leader changed"), EtcdError::NoLeader));
+        assert!(matches!(etcd_error(Code::Unavailable, "etcdserver: request timed out"), EtcdError::NoMajority { .. }));
         assert!(matches!(
-            own(Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded"),
+            etcd_error(Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded"),
             EtcdError::Refused { .. }
         ));
         let dead = Status::from_error(Box::new(io::Error::from(io::ErrorKind::ConnectionRefused)));
         let error = EtcdError::from(dead);
-        assert!(error.is_silence());
+        assert!(error.is_unresponsive());
         assert_eq!(error.to_string(), "connection refused");
     }
 
-    fn broken(kind: io::ErrorKind) -> EtcdError {
+    fn connection_error(kind: io::ErrorKind) -> EtcdError {
         EtcdError::unreachable(Box::new(io::Error::from(kind)))
     }
 
     #[test]
-    fn a_change_that_a_stopping_member_took_may_have_happened() {
+    fn write_to_a_stopping_member_may_have_been_applied() {
         let error = EtcdError::from(Status::new(Code::Unavailable, "etcdserver: server stopped"));
-        assert!(error.may_have_happened() && error.is_silence(), "{error:?}");
+        assert!(error.may_have_happened() && error.is_unresponsive(), "{error:?}");
     }
 
     #[test]
-    fn dialling_anew_never_makes_what_was_sent_unsent() {
+    fn probe_error_never_marks_a_sent_request_as_unsent() {
         use io::ErrorKind::{BrokenPipe, ConnectionRefused};
-        let kept = broken(BrokenPipe).or_told(Some(broken(ConnectionRefused)));
-        assert!(kept.may_have_happened(), "{kept}");
-        let unsent = broken(ConnectionRefused).or_told(Some(broken(ConnectionRefused)));
+        let sent = connection_error(BrokenPipe).or_probe_error(Some(connection_error(ConnectionRefused)));
+        assert!(sent.may_have_happened(), "{sent}");
+        let unsent = connection_error(ConnectionRefused).or_probe_error(Some(connection_error(ConnectionRefused)));
         assert!(!unsent.may_have_happened(), "{unsent}");
-        let more = EtcdError::Unreachable { reason: "its certificate has expired".into(), source: "tls".into() };
-        assert_eq!(broken(BrokenPipe).or_told(Some(more)).to_string(), "its certificate has expired");
-        assert!(broken(BrokenPipe).or_told(None).may_have_happened());
+        let tls_error = EtcdError::Unreachable { reason: "its certificate has expired".into(), source: "tls".into() };
+        assert_eq!(
+            connection_error(BrokenPipe).or_probe_error(Some(tls_error)).to_string(),
+            "its certificate has expired"
+        );
+        assert!(connection_error(BrokenPipe).or_probe_error(None).may_have_happened());
     }
 
     #[test]
-    fn deadlines_read_as_a_person_would_say_them() {
+    fn formats_deadlines_in_seconds_or_milliseconds() {
         let text = |ms| EtcdError::Deadline { deadline: Duration::from_millis(ms) }.to_string();
         assert_eq!((text(1000).as_str(), text(250).as_str()), ("timed out after 1 s", "timed out after 250 ms"));
     }

@@ -9,11 +9,11 @@ use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 
 /// A member's metrics are some 150 KiB; more than this is not an etcd.
-const CAP: usize = 4 << 20;
+const MAX_BODY_BYTES: usize = 4 << 20;
 
 /// The answer of `/health`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct HealthAnswer {
+pub struct HealthResponse {
     /// `"true"` or `"false"`: etcd writes it as text.
     health: String,
     /// Why not, in etcd's words; etcd tells it from 3.5 on.
@@ -21,7 +21,7 @@ pub struct HealthAnswer {
     pub reason: String,
 }
 
-impl HealthAnswer {
+impl HealthResponse {
     /// Whether the member calls itself healthy.
     pub fn healthy(&self) -> bool {
         self.health == "true"
@@ -31,18 +31,19 @@ impl HealthAnswer {
 /// The body at `path`. etcd answers an unhealthy `/health` with 503 and the same body, so the code is not judged unless
 /// there is nothing to read.
 pub(crate) async fn get(endpoint: &MemberEndpoint, path: &str) -> Result<String, EtcdError> {
-    let broken = |e: hyper::Error| EtcdError::unreachable(Box::new(e));
+    let to_error = |e: hyper::Error| EtcdError::unreachable(Box::new(e));
     let stream = endpoint.stream(b"http/1.1").await?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(to_error)?;
     let authority = endpoint.url.split_once("://").map_or(&*endpoint.url, |(_, rest)| rest).trim_end_matches('/');
     let request = Request::get(path)
         .header(HOST, authority)
         .body(Empty::<Bytes>::new())
         .map_err(|e| EtcdError::Malformed(e.to_string()))?;
-    let ask = async {
-        let reply = sender.send_request(request).await.map_err(broken)?;
+    let exchange = async {
+        let reply = sender.send_request(request).await.map_err(to_error)?;
         let code = reply.status();
-        let body = Limited::new(reply.into_body(), CAP).collect().await.map_err(EtcdError::unreachable)?.to_bytes();
+        let body =
+            Limited::new(reply.into_body(), MAX_BODY_BYTES).collect().await.map_err(EtcdError::unreachable)?.to_bytes();
         if body.is_empty() || code.is_redirection() || code == http::StatusCode::NOT_FOUND {
             return Err(EtcdError::Malformed(format!("{path} returned HTTP {code}")));
         }
@@ -52,12 +53,12 @@ pub(crate) async fn get(endpoint: &MemberEndpoint, path: &str) -> Result<String,
     let drive = async {
         match connection.await {
             Ok(()) => std::future::pending().await,
-            Err(e) => broken(e),
+            Err(e) => to_error(e),
         }
     };
     tokio::select! {
         biased;
-        answer = ask => answer,
+        result = exchange => result,
         error = drive => Err(error),
     }
 }
@@ -67,11 +68,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn health_is_text_in_json() {
-        let read = |text: &str| serde_json::from_str::<HealthAnswer>(text).expect("json");
+    fn parses_the_health_string() {
+        let read = |text: &str| serde_json::from_str::<HealthResponse>(text).expect("json");
         assert!(read(r#"{"health":"true","reason":""}"#).healthy());
-        let ill = read(r#"{"health":"false","reason":"RAFT NO LEADER"}"#);
-        assert_eq!((ill.healthy(), ill.reason.as_str()), (false, "RAFT NO LEADER"));
+        let unhealthy = read(r#"{"health":"false","reason":"RAFT NO LEADER"}"#);
+        assert_eq!((unhealthy.healthy(), unhealthy.reason.as_str()), (false, "RAFT NO LEADER"));
         assert!(read(r#"{"health":"true"}"#).healthy());
     }
 }

@@ -4,7 +4,7 @@
 use crate::{
     client::MemberClient,
     error::EtcdError,
-    kv::{ANSWER_MAX, Pair, RangeEnd, revision},
+    kv::{MAX_RESPONSE_BYTES, Pair, RangeEnd, header_revision},
 };
 use etcd_client::{EventType, WatchOptions, WatchStream};
 use std::time::Duration;
@@ -19,28 +19,28 @@ pub struct WatchRange {
     /// From this revision on; 0 for what comes next.
     pub start: i64,
     /// With what was there before each change.
-    pub before: bool,
+    pub with_previous: bool,
 }
 
 /// One change that was heard of.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Heard {
+pub struct WatchedEvent {
     /// The key with its value; of a deleted one only the key and the revision (as `mod_revision`).
     pub pair: Pair,
     /// Whether it was deleted.
     pub deleted: bool,
     /// What was there before, where that was asked for and is still known.
-    pub before: Option<Pair>,
+    pub previous: Option<Pair>,
 }
 
 /// What came at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct News {
+pub struct WatchBatch {
     /// That of the last change, or without changes the one up to which all was told. Large answers come in parts, so that
     /// more changes of this revision may follow: a watch is taken up again at it, not after it.
     pub revision: i64,
     /// The changes.
-    pub heard: Vec<Heard>,
+    pub events: Vec<WatchedEvent>,
 }
 
 /// Why a watch ended.
@@ -63,31 +63,31 @@ impl MemberClient {
     /// # Errors
     /// [`WatchEnd`].
     pub async fn watch(&self, range: &WatchRange, deadline: Duration) -> Result<KeyWatch, WatchEnd> {
-        let begun = self.call(deadline, async |etcd| {
+        let started = self.call(deadline, async |etcd| {
             let mut options =
                 WatchOptions::new().with_start_revision(range.start).with_progress_notify().with_fragment();
             let mut from = range.from.clone();
             if range.end != RangeEnd::Single {
-                options = options.with_range(range.end.wire());
+                options = options.with_range(range.end.to_wire());
                 if from.is_empty() {
                     from.push(0);
                 }
             }
-            if range.before {
+            if range.with_previous {
                 options = options.with_prev_key();
             }
-            let mut client = etcd.watch_client().max_decoding_message_size(ANSWER_MAX);
+            let mut client = etcd.watch_client().max_decoding_message_size(MAX_RESPONSE_BYTES);
             let mut stream = client.watch(from, Some(options)).await?;
             let first = stream.message().await?;
             let first = first
                 .ok_or_else(|| EtcdError::Malformed("the watch stream closed before the watch was created".into()))?;
-            let refused = first.canceled().then(|| (first.compact_revision(), first.cancel_reason().to_owned()));
-            Ok((stream, refused))
+            let cancellation = first.canceled().then(|| (first.compact_revision(), first.cancel_reason().to_owned()));
+            Ok((stream, cancellation))
         });
-        match begun.await.map_err(WatchEnd::Broken)? {
+        match started.await.map_err(WatchEnd::Broken)? {
             (stream, None) => Ok(KeyWatch { stream }),
             (_, Some((compacted, _))) if compacted > 0 => Err(WatchEnd::Compacted(compacted)),
-            (_, Some((_, reason))) => Err(WatchEnd::Broken(EtcdError::refused_watch(reason))),
+            (_, Some((_, reason))) => Err(WatchEnd::Broken(EtcdError::watch_canceled(reason))),
         }
     }
 }
@@ -97,35 +97,35 @@ impl KeyWatch {
     ///
     /// # Errors
     /// [`WatchEnd`]; the watch is over then.
-    pub async fn next(&mut self) -> Result<News, WatchEnd> {
+    pub async fn next(&mut self) -> Result<WatchBatch, WatchEnd> {
         let message = self.stream.message().await.map_err(|e| WatchEnd::Broken(e.into()))?;
-        let Some(answer) = message else {
-            return Err(WatchEnd::Broken(EtcdError::refused_watch("the member closed the watch".into())));
+        let Some(response) = message else {
+            return Err(WatchEnd::Broken(EtcdError::watch_canceled("the member closed the watch".into())));
         };
-        if answer.canceled() {
-            return Err(match answer.compact_revision() {
-                0 => WatchEnd::Broken(EtcdError::refused_watch(answer.cancel_reason().to_owned())),
+        if response.canceled() {
+            return Err(match response.compact_revision() {
+                0 => WatchEnd::Broken(EtcdError::watch_canceled(response.cancel_reason().to_owned())),
                 compacted => WatchEnd::Compacted(compacted),
             });
         }
-        let heard = answer.events().iter().filter_map(|event| {
+        let events = response.events().iter().filter_map(|event| {
             let pair = Pair::from(event.kv()?.clone());
-            let before = event.prev_kv().map(|kv| Pair::from(kv.clone()));
-            Some(Heard { pair, deleted: event.event_type() == EventType::Delete, before })
+            let previous = event.prev_kv().map(|kv| Pair::from(kv.clone()));
+            Some(WatchedEvent { pair, deleted: event.event_type() == EventType::Delete, previous })
         });
-        let heard: Vec<Heard> = heard.collect();
-        let revision = match heard.last() {
+        let events: Vec<WatchedEvent> = events.collect();
+        let revision = match events.last() {
             Some(last) => last.pair.mod_revision,
-            None => revision(answer.header()).map_err(WatchEnd::Broken)?,
+            None => header_revision(response.header()).map_err(WatchEnd::Broken)?,
         };
-        Ok(News { revision, heard })
+        Ok(WatchBatch { revision, events })
     }
 
     /// Asks the member to say how far it has told; comes as [`News`] without changes, and not before all earlier ones.
     ///
     /// # Errors
     /// The stream is broken.
-    pub async fn ask_progress(&mut self) -> Result<(), EtcdError> {
+    pub async fn request_progress(&mut self) -> Result<(), EtcdError> {
         Ok(self.stream.request_progress().await?)
     }
 }

@@ -11,7 +11,7 @@ use quorate_domain::version::Version;
 use std::time::Duration;
 
 /// The largest answer that is taken. tonic's own limit of 4 MiB is less than what etcd sends.
-pub(crate) const ANSWER_MAX: usize = 64 << 20;
+pub(crate) const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// A key with what etcd knows of it.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -72,7 +72,7 @@ pub enum RangeEnd {
 
 impl Range {
     /// One key.
-    pub fn of(key: impl Into<Vec<u8>>) -> Self {
+    pub fn single(key: impl Into<Vec<u8>>) -> Self {
         Self { from: key.into(), ..Self::default() }
     }
 
@@ -82,7 +82,7 @@ impl Range {
         match &self.end {
             RangeEnd::Single => {}
             end => {
-                options = options.with_range(end.wire());
+                options = options.with_range(end.to_wire());
                 // etcd refuses an empty key; the smallest one is a zero byte.
                 if from.is_empty() {
                     from.push(0);
@@ -104,7 +104,7 @@ impl Range {
 
 impl RangeEnd {
     /// As etcd's `range_end`: a zero byte means the last key there is.
-    pub(crate) fn wire(&self) -> Vec<u8> {
+    pub(crate) fn to_wire(&self) -> Vec<u8> {
         match self {
             Self::Single => Vec::new(),
             Self::Before(key) => key.clone(),
@@ -114,7 +114,7 @@ impl RangeEnd {
 
     /// Where the keys that start with `prefix` end; an empty prefix is every key's.
     pub fn of_prefix(prefix: &[u8]) -> Self {
-        quorate_domain::keys::Key(prefix.to_vec()).end().map_or(Self::Last, |end| Self::Before(end.0))
+        quorate_domain::keys::Key(prefix.to_vec()).prefix_end().map_or(Self::Last, |end| Self::Before(end.0))
     }
 }
 
@@ -161,45 +161,45 @@ pub enum PutLease {
     /// The one that the key has; etcd refuses it for a key that is not there.
     Keep,
     /// This one.
-    Of(i64),
+    Id(i64),
 }
 
 /// A transaction: `writes` if every guard holds.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct Change {
+pub struct GuardedTxn {
     /// Keys with the `mod_revision` that was seen; 0 for one that is not there.
-    pub seen: Vec<(Vec<u8>, i64)>,
+    pub guards: Vec<(Vec<u8>, i64)>,
     /// What is done then.
     pub writes: Vec<Write>,
 }
 
 /// What became of a [`Change`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Changed {
+pub struct TxnOutcome {
     /// Whether it was done.
-    pub done: bool,
+    pub succeeded: bool,
     /// The member's revision: that of the change, or the one at which it was not done.
     pub revision: i64,
     /// What there was under the guarded keys when it was not done; those that are there, in the order of the guards.
-    pub found: Vec<Pair>,
+    pub current: Vec<Pair>,
 }
 
 /// The revision in a header.
-pub(crate) fn revision(header: Option<&ResponseHeader>) -> Result<i64, EtcdError> {
+pub(crate) fn header_revision(header: Option<&ResponseHeader>) -> Result<i64, EtcdError> {
     Ok(header.ok_or_else(|| EtcdError::Malformed("missing response header".into()))?.revision())
 }
 
 fn kv(etcd: &Client) -> etcd_client::KvClient {
-    etcd.kv_client().max_decoding_message_size(ANSWER_MAX)
+    etcd.kv_client().max_decoding_message_size(MAX_RESPONSE_BYTES)
 }
 
-fn reply(mut answer: GetResponse) -> Result<RangeReply, EtcdError> {
+fn range_reply(mut response: GetResponse) -> Result<RangeReply, EtcdError> {
     Ok(RangeReply {
-        cluster_id: answer.header().map_or(0, ResponseHeader::cluster_id),
-        revision: revision(answer.header())?,
-        count: u64::try_from(answer.count()).unwrap_or_default(),
-        more: answer.more(),
-        pairs: answer.take_kvs().into_iter().map(Pair::from).collect(),
+        cluster_id: response.header().map_or(0, ResponseHeader::cluster_id),
+        revision: header_revision(response.header())?,
+        count: u64::try_from(response.count()).unwrap_or_default(),
+        more: response.more(),
+        pairs: response.take_kvs().into_iter().map(Pair::from).collect(),
     })
 }
 
@@ -211,7 +211,7 @@ impl MemberClient {
     pub async fn range(&self, range: &Range, deadline: Duration) -> Result<RangeReply, EtcdError> {
         self.call(deadline, async |etcd| {
             let (from, options) = range.options();
-            reply(kv(&etcd).get(from, Some(options)).await?)
+            range_reply(kv(&etcd).get(from, Some(options)).await?)
         })
         .await
     }
@@ -239,7 +239,7 @@ impl MemberClient {
         // To sort by value, etcd must read the stored records, which have the leases. It still sends no values.
         let sorted = self.call(deadline, async |etcd| {
             let (from, options) = same_keys.options();
-            reply(kv(&etcd).get(from, Some(options.with_sort(SortTarget::Value, SortOrder::Ascend))).await?)
+            range_reply(kv(&etcd).get(from, Some(options.with_sort(SortTarget::Value, SortOrder::Ascend))).await?)
         });
         page.pairs = sorted.await?.pairs;
         page.pairs.sort_unstable_by(|a, b| a.key.cmp(&b.key));
@@ -251,16 +251,16 @@ impl MemberClient {
     ///
     /// # Errors
     /// [`EtcdError`]; dropping the future gives the request up.
-    pub async fn each(&self, keys: &[&[u8]], deadline: Duration) -> Result<Vec<Pair>, EtcdError> {
+    pub async fn get_many(&self, keys: &[&[u8]], deadline: Duration) -> Result<Vec<Pair>, EtcdError> {
         self.call(deadline, async |etcd| {
             let reads = keys.iter().map(|key| TxnOp::get(*key, None)).collect::<Vec<_>>();
-            let answer = kv(&etcd).txn(Txn::new().and_then(reads)).await?;
-            let mut found = Vec::new();
-            for response in answer.op_responses() {
-                let TxnOpResponse::Get(mut there) = response else { continue };
-                found.extend(there.take_kvs().into_iter().map(Pair::from));
+            let reply = kv(&etcd).txn(Txn::new().and_then(reads)).await?;
+            let mut pairs = Vec::new();
+            for response in reply.op_responses() {
+                let TxnOpResponse::Get(mut range) = response else { continue };
+                pairs.extend(range.take_kvs().into_iter().map(Pair::from));
             }
-            Ok(found)
+            Ok(pairs)
         })
         .await
     }
@@ -270,24 +270,26 @@ impl MemberClient {
     ///
     /// # Errors
     /// [`EtcdError`]; after one that [`EtcdError::may_have_happened`] the change may have been done.
-    pub async fn change(&self, change: &Change, deadline: Duration) -> Result<Changed, EtcdError> {
+    pub async fn guarded_txn(&self, change: &GuardedTxn, deadline: Duration) -> Result<TxnOutcome, EtcdError> {
         self.call(deadline, async |etcd| {
-            let guards =
-                change.seen.iter().map(|(key, seen)| Compare::mod_revision(key.clone(), CompareOp::Equal, *seen));
-            let reads = change.seen.iter().map(|(key, _)| TxnOp::get(key.clone(), None));
+            let guards = change
+                .guards
+                .iter()
+                .map(|(key, mod_revision)| Compare::mod_revision(key.clone(), CompareOp::Equal, *mod_revision));
+            let reads = change.guards.iter().map(|(key, _)| TxnOp::get(key.clone(), None));
             let txn = Txn::new()
                 .when(guards.collect::<Vec<_>>())
-                .and_then(change.writes.iter().map(operation).collect::<Vec<_>>())
+                .and_then(change.writes.iter().map(txn_op).collect::<Vec<_>>())
                 .or_else(reads.collect::<Vec<_>>());
-            let answer = kv(&etcd).txn(txn).await?;
-            let mut found = Vec::new();
-            if !answer.succeeded() {
-                for response in answer.op_responses() {
-                    let TxnOpResponse::Get(mut there) = response else { continue };
-                    found.extend(there.take_kvs().into_iter().map(Pair::from));
+            let reply = kv(&etcd).txn(txn).await?;
+            let mut current = Vec::new();
+            if !reply.succeeded() {
+                for response in reply.op_responses() {
+                    let TxnOpResponse::Get(mut range) = response else { continue };
+                    current.extend(range.take_kvs().into_iter().map(Pair::from));
                 }
             }
-            Ok(Changed { done: answer.succeeded(), revision: revision(answer.header())?, found })
+            Ok(TxnOutcome { succeeded: reply.succeeded(), revision: header_revision(reply.header())?, current })
         })
         .await
     }
@@ -301,26 +303,26 @@ impl MemberClient {
             let mut options = DeleteOptions::new();
             let mut from = from.to_vec();
             if *end != RangeEnd::Single {
-                options = options.with_range(end.wire());
+                options = options.with_range(end.to_wire());
                 if from.is_empty() {
                     from.push(0);
                 }
             }
-            let answer = kv(&etcd).delete(from, Some(options)).await?;
-            Ok((u64::try_from(answer.deleted()).unwrap_or_default(), revision(answer.header())?))
+            let response = kv(&etcd).delete(from, Some(options)).await?;
+            Ok((u64::try_from(response.deleted()).unwrap_or_default(), header_revision(response.header())?))
         })
         .await
     }
 }
 
-fn operation(write: &Write) -> TxnOp {
+fn txn_op(write: &Write) -> TxnOp {
     match write {
         Write::Delete { key } => TxnOp::delete(key.clone(), None),
         Write::Put { key, value, lease } => {
             let options = match lease {
                 PutLease::None => None,
                 PutLease::Keep => Some(PutOptions::new().with_ignore_lease()),
-                PutLease::Of(lease) => Some(PutOptions::new().with_lease(*lease)),
+                PutLease::Id(lease) => Some(PutOptions::new().with_lease(*lease)),
             };
             TxnOp::put(key.clone(), value.clone(), options)
         }

@@ -2,7 +2,7 @@
 //! and a login needs quorum. `/metrics` needs neither.
 
 use crate::{client::MemberClient, error::EtcdError, status::StatusReply};
-use quorate_domain::{MemberId, cluster::MemberStatus, wide::Wide};
+use quorate_domain::{MemberId, cluster::MemberStatus, json_u64::JsonU64};
 use std::{future::pending, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -16,9 +16,9 @@ impl MemberClient {
         let from_metrics = async {
             if self.endpoint().access.login.is_some() {
                 sleep(deadline / 4).await;
-                let asked = Instant::now();
+                let started = Instant::now();
                 let metrics = self.metrics(deadline).await;
-                if let Some(reply) = metrics.ok().and_then(|text| leaderless(&text, asked.elapsed())) {
+                if let Some(reply) = metrics.ok().and_then(|text| leaderless_status(&text, started.elapsed())) {
                     return reply;
                 }
             }
@@ -33,9 +33,9 @@ impl MemberClient {
 }
 
 /// The status in the text of `/metrics`, if the member has no leader.
-fn leaderless(metrics: &str, took: Duration) -> Option<StatusReply> {
+fn leaderless_status(metrics: &str, latency: Duration) -> Option<StatusReply> {
     let after = |prefix: &str| metrics.lines().find_map(|line| line.strip_prefix(prefix));
-    let number = |name: &str| Some(Wide(after(&format!("{name} "))?.parse::<f64>().ok()? as u64));
+    let number = |name: &str| Some(JsonU64(after(&format!("{name} "))?.parse::<f64>().ok()? as u64));
     let label = |name: &str| after(&format!("{name}{{"))?.split('"').nth(1);
     if number("etcd_server_has_leader")?.0 != 0 {
         return None;
@@ -49,12 +49,12 @@ fn leaderless(metrics: &str, took: Duration) -> Option<StatusReply> {
             db_size: number("etcd_mvcc_db_total_size_in_bytes")?,
             db_size_in_use: number("etcd_mvcc_db_total_size_in_use_in_bytes")?,
             leader: None,
-            raft_term: Wide(0),
+            raft_term: JsonU64(0),
             raft_index: number("etcd_server_proposals_committed_total")?,
             raft_applied: number("etcd_server_proposals_applied_total")?,
             revision: number("etcd_debugging_mvcc_current_revision")?,
             errors: vec!["etcdserver: no leader".to_owned()],
-            answer_micros: u32::try_from(took.as_micros()).unwrap_or(u32::MAX),
+            answer_micros: u32::try_from(latency.as_micros()).unwrap_or(u32::MAX),
         },
         quota: None,
     })

@@ -25,8 +25,8 @@ impl MemberClient {
     /// [`EtcdError`].
     pub async fn leases(&self, deadline: Duration) -> Result<Vec<i64>, EtcdError> {
         self.call(deadline, async |etcd| {
-            let answer = etcd.lease_client().leases().await?;
-            Ok(answer.leases().iter().map(etcd_client::LeaseStatus::id).collect())
+            let response = etcd.lease_client().leases().await?;
+            Ok(response.leases().iter().map(etcd_client::LeaseStatus::id).collect())
         })
         .await
     }
@@ -38,9 +38,9 @@ impl MemberClient {
     pub async fn lease(&self, id: i64, keys: bool, deadline: Duration) -> Result<LeaseReply, EtcdError> {
         self.call(deadline, async |etcd| {
             let options = keys.then(|| LeaseTimeToLiveOptions::new().with_keys());
-            let answer = etcd.lease_client().time_to_live(id, options).await?;
-            let keys = answer.keys().to_vec();
-            Ok(LeaseReply { id, ttl: answer.ttl(), granted: answer.granted_ttl(), keys })
+            let response = etcd.lease_client().time_to_live(id, options).await?;
+            let keys = response.keys().to_vec();
+            Ok(LeaseReply { id, ttl: response.ttl(), granted: response.granted_ttl(), keys })
         })
         .await
     }
@@ -59,14 +59,16 @@ impl MemberClient {
     /// [`EtcdError`].
     pub async fn keep_lease_alive(&self, id: i64, deadline: Duration) -> Result<i64, EtcdError> {
         self.call(deadline, async |etcd| {
-            let (mut keeper, mut answers) = match etcd.lease_client().keep_alive(id).await {
+            let (mut keeper, mut responses) = match etcd.lease_client().keep_alive(id).await {
                 // etcd-client reads the first answer itself and says so of one that has no seconds.
-                Err(etcd_client::Error::LeaseKeepAliveError(said)) if said.contains("lease not found") => return Ok(0),
-                begun => begun?,
+                Err(etcd_client::Error::LeaseKeepAliveError(message)) if message.contains("lease not found") => {
+                    return Ok(0);
+                }
+                started => started?,
             };
             keeper.keep_alive().await?;
-            let answer = answers.message().await?;
-            Ok(answer.ok_or_else(|| EtcdError::Malformed("missing keep-alive response".into()))?.ttl())
+            let response = responses.message().await?;
+            Ok(response.ok_or_else(|| EtcdError::Malformed("missing keep-alive response".into()))?.ttl())
         })
         .await
     }

@@ -4,7 +4,7 @@ use crate::{client::MemberClient, error::EtcdError, kv::Range};
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, CompactionOptions};
 use quorate_domain::{
     cluster::{Alarm, CORRUPT},
-    wide::Wide,
+    json_u64::JsonU64,
 };
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ pub struct KvHash {
     /// The hash of the key-value history.
     pub hash: u32,
     /// The revision at which that history begins; 0 if it was never compacted.
-    pub compact_revision: Wide,
+    pub compact_revision: JsonU64,
     /// The revision at which it ends.
-    pub revision: Wide,
+    pub revision: JsonU64,
 }
 
 impl MemberClient {
@@ -24,12 +24,13 @@ impl MemberClient {
     ///
     /// # Errors
     /// [`EtcdError`].
-    pub async fn hash_kv(&self, revision: Option<Wide>, deadline: Duration) -> Result<KvHash, EtcdError> {
-        let wide = |value: i64| Wide(u64::try_from(value).unwrap_or(0));
-        let at = revision.map_or(0, |revision| i64::try_from(revision.0).unwrap_or(i64::MAX));
-        let reply = self.call(deadline, async move |etcd| Ok(etcd.maintenance_client().hash_kv(at).await?)).await?;
-        let current = wide(reply.header().map_or(0, etcd_client::ResponseHeader::revision));
-        let compact_revision = wide(reply.compact_version());
+    pub async fn hash_kv(&self, revision: Option<JsonU64>, deadline: Duration) -> Result<KvHash, EtcdError> {
+        let unsigned = |value: i64| JsonU64(u64::try_from(value).unwrap_or(0));
+        let hash_revision = revision.map_or(0, |revision| i64::try_from(revision.0).unwrap_or(i64::MAX));
+        let reply =
+            self.call(deadline, async move |etcd| Ok(etcd.maintenance_client().hash_kv(hash_revision).await?)).await?;
+        let current = unsigned(reply.header().map_or(0, etcd_client::ResponseHeader::revision));
+        let compact_revision = unsigned(reply.compact_version());
         Ok(KvHash { hash: reply.hash(), compact_revision, revision: revision.unwrap_or(current) })
     }
 
@@ -37,11 +38,11 @@ impl MemberClient {
     ///
     /// # Errors
     /// [`EtcdError`].
-    pub async fn is_compacted_to(&self, revision: Wide, deadline: Duration) -> Result<bool, EtcdError> {
+    pub async fn is_compacted_to(&self, revision: JsonU64, deadline: Duration) -> Result<bool, EtcdError> {
         let before = i64::try_from(revision.0.saturating_sub(1)).unwrap_or(i64::MAX);
-        match self.range(&Range { revision: before, count_only: true, ..Range::of("health") }, deadline).await {
+        match self.range(&Range { revision: before, count_only: true, ..Range::single("health") }, deadline).await {
             Err(error) if error.is_compacted() => Ok(true),
-            Err(error) if !error.is_ahead() => Err(error),
+            Err(error) if !error.is_future_revision() => Err(error),
             _ => Ok(false),
         }
     }
@@ -58,7 +59,7 @@ impl MemberClient {
     ///
     /// # Errors
     /// [`EtcdError`]. A revision that is already compacted is not an error.
-    pub async fn compact(&self, revision: Wide, deadline: Duration) -> Result<(), EtcdError> {
+    pub async fn compact(&self, revision: JsonU64, deadline: Duration) -> Result<(), EtcdError> {
         let revision = i64::try_from(revision.0).unwrap_or(i64::MAX);
         let compacted = self.call(deadline, async move |etcd| {
             etcd.kv_client().compact(revision, Some(CompactionOptions::new().with_physical())).await?;

@@ -54,7 +54,7 @@ impl MemberList {
         self.members.iter().filter(|m| !m.is_learner).map(|m| m.id)
     }
 
-    pub(crate) fn read(reply: wire::MemberListResponse) -> Result<Self, EtcdError> {
+    pub(crate) fn from_response(reply: wire::MemberListResponse) -> Result<Self, EtcdError> {
         let header = reply.header.ok_or_else(|| EtcdError::Malformed("missing header in the member list".into()))?;
         let sorted = |mut urls: Vec<String>| {
             urls.sort();
@@ -103,23 +103,23 @@ mod tests {
     }
 
     #[test]
-    fn lists_agree_on_votes_and_not_on_names() {
+    fn same_membership_ignores_names_but_not_learner_flags() {
         let list = |members: Vec<ListedMember>| MemberList { cluster_id: 7, members };
-        let known = list(vec![member(1, "a", false), member(2, "b", true)]);
-        assert!(known.same_membership(&list(vec![member(1, "a", false), member(2, "", true)])));
-        assert!(!known.same_membership(&list(vec![member(1, "a", false), member(2, "b", false)])));
-        assert!(!known.same_membership(&list(vec![member(1, "a", false)])));
-        assert!(!known.same_membership(&MemberList { cluster_id: 8, ..known.clone() }));
-        assert_eq!(known.voters().collect::<Vec<_>>(), [MemberId(1)]);
+        let baseline = list(vec![member(1, "a", false), member(2, "b", true)]);
+        assert!(baseline.same_membership(&list(vec![member(1, "a", false), member(2, "", true)])));
+        assert!(!baseline.same_membership(&list(vec![member(1, "a", false), member(2, "b", false)])));
+        assert!(!baseline.same_membership(&list(vec![member(1, "a", false)])));
+        assert!(!baseline.same_membership(&MemberList { cluster_id: 8, ..baseline.clone() }));
+        assert_eq!(baseline.voters().collect::<Vec<_>>(), [MemberId(1)]);
     }
 
     #[test]
-    fn a_list_is_sorted_whatever_the_order_it_comes_in() {
+    fn member_list_is_sorted_by_id() {
         let raw = |id| wire::Member { id, peer_urls: vec!["b".into(), "a".into()], ..Default::default() };
         let reply = wire::MemberListResponse { header: Some(Default::default()), members: vec![raw(9), raw(3)] };
-        let list = MemberList::read(reply).expect("list");
+        let list = MemberList::from_response(reply).expect("list");
         assert_eq!(list.members.iter().map(|m| m.id.0).collect::<Vec<_>>(), [3, 9]);
         assert_eq!(list.members[0].peer_urls, ["a", "b"]);
-        assert!(MemberList::read(wire::MemberListResponse::default()).is_err());
+        assert!(MemberList::from_response(wire::MemberListResponse::default()).is_err());
     }
 }

@@ -77,15 +77,15 @@ impl MemberClient {
 impl EtcdError {
     /// Whether etcd refused for a state that passes by itself: a voter not connected for long enough, a learner that has
     /// not caught up, a leader that has just changed.
-    pub fn passes(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Refused { message, .. } => {
                 [UNHEALTHY, NOT_IN_SYNC, "not leader", "leader changed", "too many requests"]
                     .iter()
-                    .any(|words| message.contains(words))
+                    .any(|pattern| message.contains(pattern))
             }
             Self::NoLeader | Self::NoMajority { .. } => true,
-            other => other.is_silence(),
+            other => other.is_unresponsive(),
         }
     }
 }

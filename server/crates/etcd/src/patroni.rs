@@ -12,11 +12,11 @@ use std::{collections::BTreeSet, time::Duration};
 
 const DEFAULT_NAMESPACE: &str = "/service/";
 /// The most keys listed per prefix. A Patroni cluster has about ten.
-const KEYS: i64 = 10_000;
+const MAX_KEYS: i64 = 10_000;
 /// The most scopes that are read.
-const SCOPES: usize = 50;
+const MAX_SCOPES: usize = 50;
 /// The most nodes that are read per scope.
-const NODES: i64 = 100;
+const MAX_NODES: i64 = 100;
 
 /// The dynamic configuration, with Patroni's defaults for what it leaves out.
 #[derive(Deserialize)]
@@ -43,15 +43,15 @@ impl MemberClient {
         namespaces: &[String],
         deadline: Duration,
     ) -> Result<Vec<PatroniScope>, EtcdError> {
-        let mut known: Vec<String> = namespaces.iter().map(|namespace| as_prefix(namespace)).collect();
-        known.push(DEFAULT_NAMESPACE.into());
-        let keys = self.patroni_candidates(&known, deadline).await?;
+        let mut known_prefixes: Vec<String> = namespaces.iter().map(|namespace| as_prefix(namespace)).collect();
+        known_prefixes.push(DEFAULT_NAMESPACE.into());
+        let keys = self.patroni_candidates(&known_prefixes, deadline).await?;
         let mut scopes = Vec::new();
         for directory in keys.iter().filter_map(|key| key.strip_suffix("/config")) {
             let initialized = keys.contains(&format!("{directory}/initialize"));
-            let Some((namespace, scope, group)) = locate(directory, &known, initialized) else { continue };
+            let Some((namespace, scope, group)) = locate(directory, &known_prefixes, initialized) else { continue };
             let value = async |name: &str| {
-                let range = Range { serializable: true, ..Range::of(format!("{directory}/{name}")) };
+                let range = Range { serializable: true, ..Range::single(format!("{directory}/{name}")) };
                 self.range(&range, deadline).await.map(|mut reply| reply.pairs.pop().map(|pair| pair.value))
             };
             let config = value("config").await?.unwrap_or_default();
@@ -68,7 +68,7 @@ impl MemberClient {
                 leader,
                 initialized,
             });
-            if scopes.len() == SCOPES {
+            if scopes.len() == MAX_SCOPES {
                 break;
             }
         }
@@ -99,7 +99,7 @@ impl MemberClient {
     pub async fn patroni_nodes(&self, scope: &PatroniScope, deadline: Duration) -> Result<Vec<PatroniNode>, EtcdError> {
         let prefix = format!("{}members/", scope.prefix());
         let end = RangeEnd::of_prefix(prefix.as_bytes());
-        let reply = self.range(&Range { end, limit: NODES, ..Range::of(prefix.as_str()) }, deadline).await?;
+        let reply = self.range(&Range { end, limit: MAX_NODES, ..Range::single(prefix.as_str()) }, deadline).await?;
         let nodes = reply.pairs.iter().map(|pair| {
             let registration: serde_json::Value = serde_json::from_slice(&pair.value).unwrap_or_default();
             PatroniNode {
@@ -111,21 +111,25 @@ impl MemberClient {
     }
 
     /// Counts first, because etcd reads the values even for a keys-only listing.
-    async fn patroni_candidates(&self, known: &[String], deadline: Duration) -> Result<BTreeSet<String>, EtcdError> {
-        let below = |prefix: &str| Range {
+    async fn patroni_candidates(
+        &self,
+        known_prefixes: &[String],
+        deadline: Duration,
+    ) -> Result<BTreeSet<String>, EtcdError> {
+        let prefix_range = |prefix: &str| Range {
             end: RangeEnd::of_prefix(prefix.as_bytes()),
-            limit: KEYS,
+            limit: MAX_KEYS,
             keys_only: true,
             serializable: true,
-            ..Range::of(prefix)
+            ..Range::single(prefix)
         };
-        let count = self.range(&Range { count_only: true, ..below("/") }, deadline).await;
-        let small = count.is_ok_and(|reply| reply.count <= KEYS.unsigned_abs());
-        let prefixes = if small { vec!["/"] } else { known.iter().map(String::as_str).collect() };
+        let count = self.range(&Range { count_only: true, ..prefix_range("/") }, deadline).await;
+        let small = count.is_ok_and(|reply| reply.count <= MAX_KEYS.unsigned_abs());
+        let prefixes = if small { vec!["/"] } else { known_prefixes.iter().map(String::as_str).collect() };
         let (mut keys, mut failure) = (BTreeSet::new(), None);
         for prefix in prefixes {
             // The etcd user may have access to only some of the namespaces.
-            match self.range(&below(prefix), deadline).await {
+            match self.range(&prefix_range(prefix), deadline).await {
                 Ok(reply) => keys.extend(reply.pairs.into_iter().filter_map(|pair| String::from_utf8(pair.key).ok())),
                 Err(error) => failure = Some(error),
             }
@@ -136,19 +140,29 @@ impl MemberClient {
 
 /// `db` and `/db` both become `/db/`, as in Patroni.
 fn as_prefix(namespace: &str) -> String {
-    namespace.split('/').filter(|part| !part.is_empty()).fold("/".to_owned(), |prefix, part| format!("{prefix}{part}/"))
+    namespace
+        .split('/')
+        .filter(|segment| !segment.is_empty())
+        .fold("/".to_owned(), |prefix, segment| format!("{prefix}{segment}/"))
 }
 
 /// Splits `/<namespace>/<scope>[/<group>]`. Outside the known namespaces, any application can have a `config` key, so Patroni's
 /// `initialize` key is required too.
-fn locate<'a>(directory: &'a str, known: &[String], initialized: bool) -> Option<(&'a str, &'a str, Option<u32>)> {
-    let split = |path: &'a str| path.rfind('/').map(|at| path.split_at(at + 1)).filter(|(_, name)| !name.is_empty());
+fn locate<'a>(
+    directory: &'a str,
+    known_prefixes: &[String],
+    initialized: bool,
+) -> Option<(&'a str, &'a str, Option<u32>)> {
+    let split =
+        |path: &'a str| path.rfind('/').map(|index| path.split_at(index + 1)).filter(|(_, name)| !name.is_empty());
     let (parent, name) = split(directory)?;
     let plain = (parent, name, None);
     let grouped = name.parse().ok().zip(split(parent.trim_end_matches('/')));
     let grouped = grouped.map(|(group, (namespace, scope))| (namespace, scope, Some(group)));
-    let in_known =
-        [Some(plain), grouped].into_iter().flatten().find(|(namespace, ..)| known.iter().any(|k| k == namespace));
+    let in_known = [Some(plain), grouped]
+        .into_iter()
+        .flatten()
+        .find(|(namespace, ..)| known_prefixes.iter().any(|k| k == namespace));
     in_known.or_else(|| initialized.then(|| grouped.filter(|(namespace, ..)| *namespace != "/").unwrap_or(plain)))
 }
 
@@ -158,20 +172,20 @@ mod tests {
 
     #[test]
     fn a_directory_splits_into_namespace_scope_and_group() {
-        let known = [as_prefix("service")];
-        assert_eq!(locate("/service/pg", &known, false), Some(("/service/", "pg", None)));
-        assert_eq!(locate("/service/15", &known, false), Some(("/service/", "15", None)));
-        assert_eq!(locate("/service/pg/0", &known, false), Some(("/service/", "pg", Some(0))));
-        assert_eq!(locate("/a/b/pg/12", &known, true), Some(("/a/b/", "pg", Some(12))));
-        assert_eq!(locate("/db/15", &known, true), Some(("/db/", "15", None)));
-        assert_eq!(locate("/pg", &known, true), Some(("/", "pg", None)));
+        let known_prefixes = [as_prefix("service")];
+        assert_eq!(locate("/service/pg", &known_prefixes, false), Some(("/service/", "pg", None)));
+        assert_eq!(locate("/service/15", &known_prefixes, false), Some(("/service/", "15", None)));
+        assert_eq!(locate("/service/pg/0", &known_prefixes, false), Some(("/service/", "pg", Some(0))));
+        assert_eq!(locate("/a/b/pg/12", &known_prefixes, true), Some(("/a/b/", "pg", Some(12))));
+        assert_eq!(locate("/db/15", &known_prefixes, true), Some(("/db/", "15", None)));
+        assert_eq!(locate("/pg", &known_prefixes, true), Some(("/", "pg", None)));
         for other in ["/service/pg/members", "/service/", "/app/web", ""] {
-            assert_eq!(locate(other, &known, false), None, "{other}");
+            assert_eq!(locate(other, &known_prefixes, false), None, "{other}");
         }
     }
 
     #[test]
-    fn what_a_configuration_leaves_out_is_patronis_default() {
+    fn missing_settings_use_patroni_defaults() {
         let read = |text: &str| serde_json::from_str::<Config>(text).unwrap_or_default();
         assert_eq!((read("{\"ttl\": 20, \"loop_wait\": 5}").ttl, read("{\"ttl\": 20}").retry_timeout), (20, 10));
         assert_eq!(read("not json").ttl, 30);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// A range of keys and what may be done there.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Granted {
+pub struct GrantedRange {
     /// The first key.
     pub from: Vec<u8>,
     /// Where it ends.
@@ -18,8 +18,8 @@ pub struct Granted {
     pub write: bool,
 }
 
-impl Granted {
-    fn of(permission: &Permission) -> Self {
+impl GrantedRange {
+    fn from_permission(permission: &Permission) -> Self {
         let end = match permission.range_end() {
             [] => RangeEnd::Single,
             [0] => RangeEnd::Last,
@@ -44,26 +44,26 @@ impl MemberClient {
     ///
     /// # Errors
     /// [`EtcdError`].
-    pub async fn granted(&self, deadline: Duration) -> Result<Option<Vec<Granted>>, EtcdError> {
+    pub async fn granted_ranges(&self, deadline: Duration) -> Result<Option<Vec<GrantedRange>>, EtcdError> {
         let Some(name) = self.endpoint().user() else { return Ok(None) };
-        let sure = match self.on_line(deadline, wire::auth_enabled).await {
+        let auth_confirmed = match self.call_raw(deadline, wire::auth_enabled).await {
             Ok(false) => return Ok(None),
             Ok(true) => true,
             // Only root is told; whoever is refused is asked who it is.
-            Err(error) if error.is_about_login() => true,
-            Err(error) if error.is_unknown_call() => false,
+            Err(error) if error.is_auth_error() => true,
+            Err(error) if error.is_unimplemented() => false,
             Err(error) => return Err(error),
         };
-        let asked = self.roles(name, deadline).await;
-        match asked {
+        let result = self.ranges_of_user(name, deadline).await;
+        match result {
             // A certificate may name somebody whom etcd does not know, and who may nothing then.
-            Err(error) if error.is_no_user() => Ok(sure.then(Vec::new)),
-            asked => asked,
+            Err(error) if error.is_user_not_found() => Ok(auth_confirmed.then(Vec::new)),
+            result => result,
         }
     }
 
     /// What the roles of a user allow; none for everything.
-    async fn roles(&self, user: &str, deadline: Duration) -> Result<Option<Vec<Granted>>, EtcdError> {
+    async fn ranges_of_user(&self, user: &str, deadline: Duration) -> Result<Option<Vec<GrantedRange>>, EtcdError> {
         self.call(deadline, async |etcd| {
             let mut auth = etcd.auth_client();
             let user = auth.user_get(user).await?;
@@ -72,7 +72,8 @@ impl MemberClient {
                 if role == "root" {
                     return Ok(None);
                 }
-                granted.extend(auth.role_get(role.clone()).await?.permissions().iter().map(Granted::of));
+                granted
+                    .extend(auth.role_get(role.clone()).await?.permissions().iter().map(GrantedRange::from_permission));
             }
             Ok(Some(granted))
         })

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tonic::Streaming;
 
 /// Bytes of etcd's own digest, which it sends last and does not count beforehand.
-const DIGEST: u64 = 32;
+const DIGEST_BYTES: u64 = 32;
 
 /// A snapshot on its way. Dropping it ends it; the member lets its read transaction go then.
 pub struct SnapshotStream {
@@ -39,8 +39,8 @@ impl MemberClient {
     /// # Errors
     /// [`EtcdError`]; with authentication the user must be root.
     pub async fn snapshot(&self, deadline: Duration) -> Result<SnapshotStream, EtcdError> {
-        self.on_line(deadline, async |line| {
-            let mut stream = wire::snapshot(line).await?;
+        self.call_raw(deadline, async |connection| {
+            let mut stream = wire::snapshot(connection).await?;
             // Behind TLS etcd begins every answer alike, and says only where the first bytes would be that it wants a login.
             let first = stream.message().await?;
             Ok(SnapshotStream { stream, first, remaining: None })
@@ -66,8 +66,8 @@ impl SnapshotStream {
             };
         };
         // The digest comes in a message of its own, which says 0 as the one before it does.
-        let is_digest = remaining_bytes == 0 && self.remaining == Some(DIGEST);
-        let remaining = if is_digest { 0 } else { remaining_bytes.saturating_add(DIGEST) };
+        let is_digest = remaining_bytes == 0 && self.remaining == Some(DIGEST_BYTES);
+        let remaining = if is_digest { 0 } else { remaining_bytes.saturating_add(DIGEST_BYTES) };
         self.remaining = Some(remaining);
         Ok(Some(SnapshotChunk { bytes: blob, remaining }))
     }

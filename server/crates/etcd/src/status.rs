@@ -5,7 +5,7 @@ use crate::error::EtcdError;
 use quorate_domain::{
     MemberId,
     cluster::{Alarm, MemberStatus, alarms},
-    wide::Wide,
+    json_u64::JsonU64,
 };
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ impl StatusReply {
         alarms(&self.status.errors)
     }
 
-    pub(crate) fn read(reply: &etcd_client::StatusResponse, took: Duration) -> Result<Self, EtcdError> {
+    pub(crate) fn from_response(reply: &etcd_client::StatusResponse, latency: Duration) -> Result<Self, EtcdError> {
         let header =
             reply.header().ok_or_else(|| EtcdError::Malformed("missing header in the status response".into()))?;
         Ok(Self {
@@ -39,23 +39,23 @@ impl StatusReply {
             is_learner: reply.is_learner(),
             status: MemberStatus {
                 version: reply.version().to_owned(),
-                db_size: wide(reply.db_size()),
-                db_size_in_use: wide(reply.raft_used_db_size()),
+                db_size: unsigned(reply.db_size()),
+                db_size_in_use: unsigned(reply.raft_used_db_size()),
                 leader: (reply.leader() != 0).then(|| MemberId(reply.leader())),
-                raft_term: Wide(reply.raft_term()),
-                raft_index: Wide(reply.raft_index()),
-                raft_applied: Wide(reply.raft_applied_index()),
-                revision: wide(header.revision()),
+                raft_term: JsonU64(reply.raft_term()),
+                raft_index: JsonU64(reply.raft_index()),
+                raft_applied: JsonU64(reply.raft_applied_index()),
+                revision: unsigned(header.revision()),
                 errors: reply.errors().iter().map(|e| e.trim().to_owned()).collect(),
-                answer_micros: u32::try_from(took.as_micros()).unwrap_or(u32::MAX),
+                answer_micros: u32::try_from(latency.as_micros()).unwrap_or(u32::MAX),
             },
             quota: u64::try_from(reply.db_size_quota()).ok().filter(|&q| q > 0),
         })
     }
 }
 
-fn wide(value: i64) -> Wide {
-    Wide(u64::try_from(value).unwrap_or(0))
+fn unsigned(value: i64) -> JsonU64 {
+    JsonU64(u64::try_from(value).unwrap_or(0))
 }
 
 /// Adds the reason to a denied `Status` request (etcd's CHANGELOG-3.5 and CHANGELOG-3.6).

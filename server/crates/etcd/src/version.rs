@@ -63,7 +63,7 @@ impl MemberClient {
     /// # Errors
     /// [`EtcdError`]. A downgrade that is already enabled or cancelled is not an error.
     pub async fn set_downgrade(&self, to: Option<Version>, deadline: Duration) -> Result<(), EtcdError> {
-        let (options, done) = match to {
+        let (options, noop_error) = match to {
             Some(to) => (DowngradeOptions::Enable(format!("{}.{}", to.major, to.minor)), "downgrade job in progress"),
             None => (DowngradeOptions::Cancel, "no inflight downgrade job"),
         };
@@ -72,7 +72,7 @@ impl MemberClient {
             Ok(())
         });
         match request.await {
-            Err(EtcdError::Refused { message, .. }) if message.contains(done) => Ok(()),
+            Err(EtcdError::Refused { message, .. }) if message.contains(noop_error) => Ok(()),
             result => result,
         }
     }

@@ -6,7 +6,7 @@ use crate::kv::{Pair, RangeEnd, RangeReply};
 use quorate_domain::keys::Key;
 
 /// A range with more keys than this is asked for in windows; fewer are counted in some milliseconds, and windows cost answers.
-const MANY: u64 = 20_000;
+const LARGE_RANGE_KEYS: u64 = 20_000;
 /// Empty windows in a row after which a gap is hurried through, so that the end of long keys is not reached in hundreds of requests.
 const LONG_GAP: u32 = 16;
 
@@ -15,79 +15,80 @@ const LONG_GAP: u32 = 16;
 pub struct Window {
     bits: usize,
     /// How many windows in a row were empty.
-    empty: u32,
+    empty_streak: u32,
 }
 
 impl Window {
     /// All keys.
-    pub const ALL: Self = Self { bits: 0, empty: 0 };
+    pub const ALL: Self = Self { bits: 0, empty_streak: 0 };
 
     /// One that keys between these two, which follow each other in the order of keys, would fit in.
     fn around(first: &[u8], last: &[u8]) -> Self {
-        let bytes = first.iter().zip(last).take_while(|(one, other)| one == other).count();
-        let differ = |at: usize| first.get(at).copied().unwrap_or_default() ^ last.get(at).copied().unwrap_or_default();
-        Self { bits: bytes * 8 + differ(bytes).leading_zeros() as usize, empty: 0 }
+        let common_bytes = first.iter().zip(last).take_while(|(a, b)| a == b).count();
+        let differing_bits =
+            |index: usize| first.get(index).copied().unwrap_or_default() ^ last.get(index).copied().unwrap_or_default();
+        Self { bits: common_bytes * 8 + differing_bits(common_bytes).leading_zeros() as usize, empty_streak: 0 }
     }
 
     /// One for the page after these keys, if those to come are alike; all keys after a page without any.
-    fn of(pairs: &[Pair]) -> Self {
+    fn from_page(pairs: &[Pair]) -> Self {
         let ends = pairs.first().zip(pairs.last());
         ends.map_or(Self::ALL, |(first, last)| Self::around(&first.key, &last.key))
     }
 
     /// Where the window that begins at `from` ends.
     pub fn end(self, from: &[u8]) -> RangeEnd {
-        let (whole, part) = (self.bits / 8, self.bits % 8);
+        let (full_bytes, extra_bits) = (self.bits / 8, self.bits % 8);
         let mut end: Vec<u8> = from.iter().copied().chain(std::iter::repeat(0)).take(self.bits.div_ceil(8)).collect();
-        if let (Some(last), true) = (end.get_mut(whole), part > 0) {
-            let unit = 1_u8 << (8 - part);
+        if let (Some(last), true) = (end.get_mut(full_bytes), extra_bits > 0) {
+            let unit = 1_u8 << (8 - extra_bits);
             *last &= !(unit - 1);
             match last.checked_add(unit) {
-                Some(more) => {
-                    *last = more;
+                Some(incremented) => {
+                    *last = incremented;
                     return RangeEnd::Before(end);
                 }
                 // The bits before it change instead.
-                None => end.truncate(whole),
+                None => end.truncate(full_bytes),
             }
         }
         RangeEnd::of_prefix(&end)
     }
 
     /// Adapts the windows to come to the answer for this one, of which a page brings `limit` keys.
-    pub fn had(&mut self, reply: &RangeReply, limit: usize) {
+    pub fn adapt(&mut self, reply: &RangeReply, limit: usize) {
         let (count, limit) = (reply.count, (limit as u64).max(1));
         if count == 0 {
-            return self.was_empty();
+            return self.widen_after_empty_page();
         }
-        self.empty = 0;
+        self.empty_streak = 0;
         if count < limit / 2 {
             self.bits = self.bits.saturating_sub(1);
-        } else if count > limit * 2 && (count > MANY || *self != Self::ALL) {
+        } else if count > limit * 2 && (count > LARGE_RANGE_KEYS || *self != Self::ALL) {
             self.bits += (count / limit).ilog2() as usize;
-            if count > MANY {
+            if count > LARGE_RANGE_KEYS {
                 // Keys share long beginnings, along which a narrower window has just as many.
-                self.bits = self.bits.max(Self::of(&reply.pairs).bits);
+                self.bits = self.bits.max(Self::from_page(&reply.pairs).bits);
             }
         }
     }
 
     /// Out of a gap byte by byte: what is left below `/a/19`, then below `/a/1`, then `/a/2` alone. One step more at once would take in
     /// `/a/2` to `/a/9`, which may be most of the keys there are.
-    fn was_empty(&mut self) {
-        if self.empty >= LONG_GAP {
+    fn widen_after_empty_page(&mut self) {
+        if self.empty_streak >= LONG_GAP {
             self.bits /= 2;
-        } else if self.empty.is_multiple_of(2) {
+        } else if self.empty_streak.is_multiple_of(2) {
             self.bits = self.bits.saturating_sub(1) / 8 * 8;
         }
-        self.empty += 1;
+        self.empty_streak += 1;
     }
 }
 
 /// Where the page after this one begins, which reached up to `end`; none when all is listed.
-pub fn after(reply: &RangeReply, end: RangeEnd) -> Option<Vec<u8>> {
+pub fn next_start(reply: &RangeReply, end: RangeEnd) -> Option<Vec<u8>> {
     match (reply.pairs.last(), end) {
-        (Some(last), _) if reply.more => Some(Key(last.key.clone()).next().0),
+        (Some(last), _) if reply.more => Some(Key(last.key.clone()).successor().0),
         (_, RangeEnd::Before(end)) => Some(end),
         _ => None,
     }
@@ -98,45 +99,45 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn end(bits: usize, from: &[u8]) -> RangeEnd {
-        Window { bits, empty: 0 }.end(from)
+    fn window_end(bits: usize, from: &[u8]) -> RangeEnd {
+        Window { bits, empty_streak: 0 }.end(from)
     }
 
     #[test]
-    fn a_window_ends_where_its_bits_change() {
+    fn window_ends_where_its_prefix_bits_change() {
         let before = |key: &[u8]| RangeEnd::Before(key.to_vec());
-        assert_eq!(end(16, b"abc"), before(b"ac"));
-        assert_eq!(end(12, b"ab"), before(b"ap"), "0x6. becomes 0x70");
-        assert_eq!(end(24, b"a"), before(b"a\0\x01"), "what a key has not is zeros");
-        assert_eq!(end(12, b"a\xff"), before(b"b"), "carried over");
-        assert_eq!(end(4, b"\xff\x01"), RangeEnd::Last);
-        assert_eq!(end(0, b"abc"), RangeEnd::Last);
+        assert_eq!(window_end(16, b"abc"), before(b"ac"));
+        assert_eq!(window_end(12, b"ab"), before(b"ap"), "0x6. becomes 0x70");
+        assert_eq!(window_end(24, b"a"), before(b"a\0\x01"), "what a key has not is zeros");
+        assert_eq!(window_end(12, b"a\xff"), before(b"b"), "carried over");
+        assert_eq!(window_end(4, b"\xff\x01"), RangeEnd::Last);
+        assert_eq!(window_end(0, b"abc"), RangeEnd::Last);
     }
 
     #[test]
-    fn windows_are_as_wide_as_the_keys_that_were_seen() {
+    fn window_width_adapts_to_key_density() {
         assert_eq!(Window::around(b"/a/0001", b"/a/0899").bits, 3 * 8 + 8 + 4);
         assert_eq!(Window::around(b"/a", b"/a/b").bits, 2 * 8 + 2);
-        let mut window = Window { bits: 40, empty: 0 };
-        let mut after = |count| {
-            window.had(&RangeReply { count, ..RangeReply::default() }, 1000);
+        let mut window = Window { bits: 40, empty_streak: 0 };
+        let mut bits_after = |count| {
+            window.adapt(&RangeReply { count, ..RangeReply::default() }, 1000);
             window.bits
         };
-        assert_eq!([8000, 1500, 10].map(&mut after), [43, 43, 42]);
-        assert_eq!([0; 11].map(&mut after), [40, 40, 32, 32, 24, 24, 16, 16, 8, 8, 0]);
+        assert_eq!([8000, 1500, 10].map(&mut bits_after), [43, 43, 42]);
+        assert_eq!([0; 11].map(&mut bits_after), [40, 40, 32, 32, 24, 24, 16, 16, 8, 8, 0]);
         assert_eq!(window.end(b"x"), RangeEnd::Last);
     }
 
     proptest! {
         #[test]
-        fn a_window_is_never_empty_and_windows_after_one_another_leave_no_key_out(
+        fn window_is_never_empty_and_ends_outside_its_prefix(
             from in proptest::collection::vec(any::<u8>(), 0..6), bits in 0_usize..60,
         ) {
-            if let RangeEnd::Before(end) = end(bits, &from) {
+            if let RangeEnd::Before(end) = window_end(bits, &from) {
                 prop_assert!(end > from);
                 // Nothing shorter than the cursor's first bits ends it earlier.
-                let same = Window::around(&from, &end).bits;
-                prop_assert!(same < bits);
+                let common_bits = Window::around(&from, &end).bits;
+                prop_assert!(common_bits < bits);
             }
         }
     }

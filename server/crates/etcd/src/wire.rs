@@ -1,7 +1,7 @@
 //! The requests that etcd-client does not offer: a member list that is *linearizable*, whether etcd asks for users, and a snapshot whose
 //! bytes are not copied. Invariant: field numbers are those of etcd's `rpc.proto`; everything else goes through etcd-client.
 
-use crate::{error::EtcdError, line::Line};
+use crate::{connection::Connection, error::EtcdError};
 use tonic::{Request, Streaming, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
@@ -42,8 +42,8 @@ pub struct MemberListResponse {
 }
 
 /// Asks the member behind `line` for its list.
-pub async fn member_list(line: Line, linearizable: bool) -> Result<MemberListResponse, EtcdError> {
-    let mut grpc = Grpc::new(line);
+pub async fn member_list(connection: Connection, linearizable: bool) -> Result<MemberListResponse, EtcdError> {
+    let mut grpc = Grpc::new(connection);
     grpc.ready().await.map_err(|e| EtcdError::unreachable(Box::new(e)))?;
     let path = PathAndQuery::from_static("/etcdserverpb.Cluster/MemberList");
     let request = Request::new(MemberListRequest { linearizable });
@@ -62,8 +62,8 @@ pub struct AuthStatusResponse {
 }
 
 /// Asks whether etcd lets users do only what their roles say. Releases before 3.5 do not know this question.
-pub async fn auth_enabled(line: Line) -> Result<bool, EtcdError> {
-    let mut grpc = Grpc::new(line);
+pub async fn auth_enabled(connection: Connection) -> Result<bool, EtcdError> {
+    let mut grpc = Grpc::new(connection);
     grpc.ready().await.map_err(|e| EtcdError::unreachable(Box::new(e)))?;
     let path = PathAndQuery::from_static("/etcdserverpb.Auth/AuthStatus");
     let codec = ProstCodec::<AuthStatusRequest, AuthStatusResponse>::default();
@@ -83,8 +83,8 @@ pub struct SnapshotResponse {
 }
 
 /// Asks the member behind `line` for its database.
-pub async fn snapshot(line: Line) -> Result<Streaming<SnapshotResponse>, EtcdError> {
-    let mut grpc = Grpc::new(line);
+pub async fn snapshot(connection: Connection) -> Result<Streaming<SnapshotResponse>, EtcdError> {
+    let mut grpc = Grpc::new(connection);
     grpc.ready().await.map_err(|e| EtcdError::unreachable(Box::new(e)))?;
     let path = PathAndQuery::from_static("/etcdserverpb.Maintenance/Snapshot");
     let codec = ProstCodec::<SnapshotRequest, SnapshotResponse>::default();

@@ -1,17 +1,18 @@
 //! Contents of real clusters. Invariant: nothing here asserts how long a thing took.
 
-use quorate_domain::wide::Wide;
+use quorate_domain::json_u64::JsonU64;
 use quorate_etcd::{
-    Change, MemberClient, PutLease, Range, RangeEnd, Write, content, content_by, etcd_client, stride::Size,
+    GuardedTxn, MemberClient, PutLease, Range, RangeEnd, Write, content, content_with_page_size, etcd_client,
+    pager::PageSize,
 };
 use quorate_testkit::{
-    etcd::{CALL, EtcdCluster, PATIENCE, etcd_binary},
+    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, etcd_binary},
     until::until,
 };
 use sha2::{Digest, Sha256};
 
-async fn change(client: &MemberClient, writes: Vec<Write>) -> i64 {
-    client.change(&Change { seen: Vec::new(), writes }, CALL).await.expect("written").revision
+async fn apply(client: &MemberClient, writes: Vec<Write>) -> i64 {
+    client.guarded_txn(&GuardedTxn { guards: Vec::new(), writes }, CALL_TIMEOUT).await.expect("written").revision
 }
 
 fn put(key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> Write {
@@ -27,22 +28,22 @@ async fn fill(client: &MemberClient) {
             9 => put([vec![b'z'; 300], vec![n]].concat(), vec![]),
             _ => put(format!("/q/{batch}/{n}"), vec![b'x'; 9000]),
         });
-        change(client, writes.collect()).await;
+        apply(client, writes.collect()).await;
     }
-    change(client, vec![put([0], "the first key there can be"), put(vec![255; 20], "behind all prefixes")]).await;
-    change(client, vec![put("/large", vec![7; 1_200_000])]).await;
+    apply(client, vec![put([0], "the first key there can be"), put(vec![255; 20], "behind all prefixes")]).await;
+    apply(client, vec![put("/large", vec![7; 1_200_000])]).await;
 }
 
 #[tokio::test]
-async fn a_content_is_the_same_in_pages_of_any_size_and_another_after_any_change() {
+async fn content_digest_ignores_page_size_and_detects_every_change() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     let empty = content(&client, None).await.expect("an empty cluster");
-    assert_eq!((empty.content.keys, empty.content.digest), (Wide(0), hex::encode(Sha256::digest(b""))));
+    assert_eq!((empty.content.keys, empty.content.digest), (JsonU64(0), hex::encode(Sha256::digest(b""))));
     fill(&client).await;
-    let whole = content(&client, None).await.expect("content");
+    let baseline = content(&client, None).await.expect("content");
     let all = Range { end: RangeEnd::Last, ..Range::default() };
-    let pairs = client.range(&all, CALL).await.expect("all keys");
+    let pairs = client.range(&all, CALL_TIMEOUT).await.expect("all keys");
     let mut hash = Sha256::new();
     for pair in &pairs.pairs {
         for bytes in [&pair.key, &pair.value] {
@@ -52,37 +53,42 @@ async fn a_content_is_the_same_in_pages_of_any_size_and_another_after_any_change
         hash.update(pair.mod_revision.to_le_bytes());
     }
     assert_eq!(
-        (whole.content.keys, whole.revision),
-        (Wide(603), Wide(u64::try_from(pairs.revision).expect("positive")))
+        (baseline.content.keys, baseline.revision),
+        (JsonU64(603), JsonU64(u64::try_from(pairs.revision).expect("positive")))
     );
-    assert_eq!(whole.content.digest, hex::encode(hash.finalize()));
-    for (bytes, growth, most) in [(1, 1, 1), (100, 2, 3), (5000, 16, 100), (1 << 20, 2, 7), (64 << 20, 100, 100_000)] {
-        let again = content_by(&client, None, Size { bytes, growth, most }).await.expect("content");
-        assert_eq!(again, whole, "pages of {bytes} bytes, growing by {growth}, of {most} keys");
+    assert_eq!(baseline.content.digest, hex::encode(hash.finalize()));
+    for (bytes, max_growth, max_keys) in
+        [(1, 1, 1), (100, 2, 3), (5000, 16, 100), (1 << 20, 2, 7), (64 << 20, 100, 100_000)]
+    {
+        let again =
+            content_with_page_size(&client, None, PageSize { bytes, max_growth, max_keys }).await.expect("content");
+        assert_eq!(again, baseline, "pages of {bytes} bytes, growing by {max_growth}, of {max_keys} keys");
     }
 
-    let before = Some(whole.revision);
-    let mut known = vec![whole.content.digest.clone()];
-    let same = vec![put("/a/folder-1/key-007", "value 7")];
-    for writes in [vec![put("/a/folder-1/key-007", "value 8")], same, vec![Write::Delete { key: b"/large".to_vec() }]] {
-        change(&client, writes).await;
-        let now = content(&client, None).await.expect("content").content;
-        assert!(!known.contains(&now.digest), "every change shows, also one that writes what was there");
-        known.push(now.digest);
+    let before = Some(baseline.revision);
+    let mut digests = vec![baseline.content.digest.clone()];
+    let original_value = vec![put("/a/folder-1/key-007", "value 7")];
+    for writes in
+        [vec![put("/a/folder-1/key-007", "value 8")], original_value, vec![Write::Delete { key: b"/large".to_vec() }]]
+    {
+        apply(&client, writes).await;
+        let current = content(&client, None).await.expect("content").content;
+        assert!(!digests.contains(&current.digest), "every change shows, also one that writes what was there");
+        digests.push(current.digest);
     }
-    assert_eq!(content(&client, before).await.expect("as it was"), whole);
-    let ahead = content(&client, Some(Wide(1 << 40))).await.expect_err("not there yet");
-    assert!(ahead.is_ahead(), "{ahead}");
+    assert_eq!(content(&client, before).await.expect("as it was"), baseline);
+    let error = content(&client, Some(JsonU64(1 << 40))).await.expect_err("not there yet");
+    assert!(error.is_future_revision(), "{error}");
 }
 
 #[tokio::test]
-async fn a_restored_cluster_is_read_as_it_began_though_a_lease_ran_out_since_and_all_before_counts_as_compacted() {
+async fn restored_cluster_has_the_snapshot_content_at_its_first_revision() {
     for (bump, version) in [(None, "3.5.16"), (Some(1000), "3.5.16"), (Some(1000), "3.5.30")] {
         let mut etcd = EtcdCluster::start_version(version, 1).await;
         fill(&etcd.client(0)).await;
-        let lease = etcd.client(0).grant_lease(2, CALL).await.expect("a lease");
-        let session = Write::Put { key: b"/session".into(), value: b"here".into(), lease: PutLease::Of(lease) };
-        let revision = change(&etcd.client(0), vec![session]).await;
+        let lease = etcd.client(0).grant_lease(2, CALL_TIMEOUT).await.expect("a lease");
+        let session = Write::Put { key: b"/session".into(), value: b"here".into(), lease: PutLease::Id(lease) };
+        let revision = apply(&etcd.client(0), vec![session]).await;
         let data = etcd.member(0).data_dir();
         let saved = data.with_extension("saved");
         // etcd writes its database out when it ends, and the log holds the rest: so a snapshot, as a console takes it.
@@ -93,10 +99,10 @@ async fn a_restored_cluster_is_read_as_it_began_though_a_lease_ran_out_since_and
             }
             Ok(bytes)
         };
-        std::fs::write(&saved, etcd.client(0).call(PATIENCE, &save).await.expect("a snapshot")).expect("written");
+        std::fs::write(&saved, etcd.client(0).call(SETTLE_TIMEOUT, &save).await.expect("a snapshot")).expect("written");
         // After the snapshot and at a fixed revision: under load, reading all keys can outlast the lease.
-        let revision = Wide(u64::try_from(revision).expect("positive"));
-        let taken = content(&etcd.client(0), Some(revision)).await.expect("content");
+        let revision = JsonU64(u64::try_from(revision).expect("positive"));
+        let saved_content = content(&etcd.client(0), Some(revision)).await.expect("content");
         etcd.member_mut(0).kill();
         std::fs::remove_dir_all(&data).expect("removed");
         let (name, peer_url) = (etcd.member(0).name(), etcd.member(0).peer_url());
@@ -110,24 +116,24 @@ async fn a_restored_cluster_is_read_as_it_began_though_a_lease_ran_out_since_and
         if let Some(bump) = bump {
             restore.arg("--bump-revision").arg(bump.to_string()).arg("--mark-compacted");
         }
-        let ended = restore.output().expect("etcdutl runs");
-        assert!(ended.status.success(), "{ended:?}");
+        let output = restore.output().expect("etcdutl runs");
+        assert!(output.status.success(), "{output:?}");
         etcd.member_mut(0).run();
         etcd.leader_among(&[0]).await;
         let client = etcd.client(0);
         let session = Range { from: b"/session".into(), ..Range::default() };
-        until(PATIENCE, "the lease runs out", async || {
-            client.range(&session, CALL).await.is_ok_and(|reply| reply.pairs.is_empty())
+        until(SETTLE_TIMEOUT, "the lease runs out", async || {
+            client.range(&session, CALL_TIMEOUT).await.is_ok_and(|reply| reply.pairs.is_empty())
         })
         .await;
 
-        let began = Wide(taken.revision.0 + bump.unwrap_or(0));
-        let now = content(&client, None).await.expect("content");
-        assert!(now.content != taken.content && now.revision > began, "{now:?}");
-        let then = content(&client, Some(began)).await.expect("as it began");
-        assert_eq!(then.content, taken.content, "by {bump:?} with {version}");
+        let first_revision = JsonU64(saved_content.revision.0 + bump.unwrap_or(0));
+        let current = content(&client, None).await.expect("content");
+        assert!(current.content != saved_content.content && current.revision > first_revision, "{current:?}");
+        let initial = content(&client, Some(first_revision)).await.expect("as it began");
+        assert_eq!(initial.content, saved_content.content, "by {bump:?} with {version}");
         if bump.is_some() {
-            let error = content(&client, Some(Wide(began.0 - 1))).await.expect_err("before it began");
+            let error = content(&client, Some(JsonU64(first_revision.0 - 1))).await.expect_err("before it began");
             assert!(error.is_compacted(), "{error}");
         }
     }

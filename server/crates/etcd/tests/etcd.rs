@@ -6,7 +6,7 @@ use quorate_etcd::{
     etcd_client::{Txn, TxnOp},
 };
 use quorate_testkit::{
-    etcd::{CALL, EtcdCluster, PATIENCE, VERSION},
+    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, VERSION},
     until::until,
 };
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::{io::copy_bidirectional, net::TcpStream, net::UnixListener};
 const KEY: &[u8] = b"/quorate/canary/test";
 
 #[tokio::test]
-async fn three_members_tell_their_status() {
+async fn three_members_report_their_status() {
     let cluster = EtcdCluster::start(3).await;
     let leader = cluster.leader_among(&[0, 1, 2]).await;
     let leader_id = cluster.id(leader).await;
@@ -35,15 +35,15 @@ async fn three_members_tell_their_status() {
 }
 
 #[tokio::test]
-async fn a_write_through_one_member_is_read_through_each() {
+async fn write_through_one_member_is_readable_through_all() {
     let cluster = EtcdCluster::start(3).await;
-    cluster.client(0).canary_put(KEY, b"1", CALL).await.expect("put");
+    cluster.client(0).canary_put(KEY, b"1", CALL_TIMEOUT).await.expect("put");
     for i in 0..3 {
-        assert_eq!(cluster.client(i).canary_get(KEY, CALL).await.expect("get").as_deref(), Some(&b"1"[..]));
+        assert_eq!(cluster.client(i).canary_get(KEY, CALL_TIMEOUT).await.expect("get").as_deref(), Some(&b"1"[..]));
     }
-    assert!(cluster.client(1).canary_delete(KEY, CALL).await.expect("delete"));
-    assert!(!cluster.client(1).canary_delete(KEY, CALL).await.expect("delete again"));
-    assert_eq!(cluster.client(2).canary_get(KEY, CALL).await.expect("get"), None);
+    assert!(cluster.client(1).canary_delete(KEY, CALL_TIMEOUT).await.expect("delete"));
+    assert!(!cluster.client(1).canary_delete(KEY, CALL_TIMEOUT).await.expect("delete again"));
+    assert_eq!(cluster.client(2).canary_get(KEY, CALL_TIMEOUT).await.expect("get"), None);
 }
 
 #[tokio::test]
@@ -51,7 +51,7 @@ async fn patroni_scopes_are_found_by_their_configuration() {
     let cluster = EtcdCluster::start(1).await;
     cluster.leader_among(&[0]).await;
     let client = cluster.client(0);
-    assert_eq!(client.patroni_scopes(&[], CALL).await.expect("none"), []);
+    assert_eq!(client.patroni_scopes(&[], CALL_TIMEOUT).await.expect("none"), []);
     for (key, value) in [
         ("/service/pg-main/config", r#"{"ttl":20,"loop_wait":5,"retry_timeout":7,"failsafe_mode":true}"#),
         ("/service/pg-main/leader", "db1"),
@@ -59,11 +59,12 @@ async fn patroni_scopes_are_found_by_their_configuration() {
         ("/service/pg-new/config", "{}"),
         ("/service/other", "no scope"),
     ] {
-        client.canary_put(key.as_bytes(), value.as_bytes(), CALL).await.expect("put");
+        client.canary_put(key.as_bytes(), value.as_bytes(), CALL_TIMEOUT).await.expect("put");
     }
-    let scopes = client.patroni_scopes(&[], CALL).await.expect("scopes");
-    let said: Vec<_> = scopes.iter().map(|s| (s.scope.as_str(), s.ttl, s.retry_timeout, s.leader.as_deref())).collect();
-    assert_eq!(said, [("pg-main", 20, 7, Some("db1")), ("pg-new", 30, 10, None)]);
+    let scopes = client.patroni_scopes(&[], CALL_TIMEOUT).await.expect("scopes");
+    let summaries: Vec<_> =
+        scopes.iter().map(|s| (s.scope.as_str(), s.ttl, s.retry_timeout, s.leader.as_deref())).collect();
+    assert_eq!(summaries, [("pg-main", 20, 7, Some("db1")), ("pg-new", 30, 10, None)]);
     assert!(scopes[0].failsafe_mode && scopes[0].initialized && !scopes[1].failsafe_mode && !scopes[1].initialized);
 }
 
@@ -73,14 +74,14 @@ async fn patroni_is_found_in_citus_groups_and_other_namespaces() {
     cluster.leader_among(&[0]).await;
     let client = cluster.client(0);
     for key in ["/app/web/config", "/db/main/config", "/db/main/initialize", "/service/citus/1/config"] {
-        client.canary_put(key.as_bytes(), b"{}", CALL).await.expect("put");
+        client.canary_put(key.as_bytes(), b"{}", CALL_TIMEOUT).await.expect("put");
     }
-    let found = async |namespaces: &[String]| -> Vec<String> {
-        let scopes = client.patroni_scopes(namespaces, CALL).await.expect("scopes");
+    let scope_names = async |namespaces: &[String]| -> Vec<String> {
+        let scopes = client.patroni_scopes(namespaces, CALL_TIMEOUT).await.expect("scopes");
         scopes.iter().map(|scope| format!("{}{}", scope.namespace, scope.name())).collect()
     };
     let both = ["/db/main", "/service/citus (Citus group 1)"];
-    assert_eq!(found(&[]).await, both);
+    assert_eq!(scope_names(&[]).await, both);
 
     let mut etcd =
         quorate_etcd::etcd_client::Client::connect([cluster.member(0).client_url()], None).await.expect("connect");
@@ -88,18 +89,18 @@ async fn patroni_is_found_in_citus_groups_and_other_namespaces() {
         let puts: Vec<TxnOp> = (0..100).map(|n| TxnOp::put(format!("/a/{batch}/{n}"), "", None)).collect();
         etcd.txn(Txn::new().and_then(puts)).await.expect("put");
     }
-    assert_eq!(found(&[]).await, both[1..], "a large keyspace is not searched");
-    assert_eq!(found(&["db".into()]).await, both);
+    assert_eq!(scope_names(&[]).await, both[1..], "a large keyspace is not searched");
+    assert_eq!(scope_names(&["db".into()]).await, both);
 }
 
 #[tokio::test]
-async fn all_members_list_the_same_and_a_learner_shows_as_one() {
+async fn members_agree_on_the_member_list_including_a_learner() {
     let mut cluster = EtcdCluster::start(3).await;
     let learner = cluster.add_learner(0).await;
-    let first = cluster.client(0).members(Consistency::Linearizable, CALL).await.expect("list");
+    let first = cluster.client(0).members(Consistency::Linearizable, CALL_TIMEOUT).await.expect("list");
     assert_eq!((first.members.len(), first.voters().count()), (4, 3));
     for i in 1..3 {
-        let other = cluster.client(i).members(Consistency::Linearizable, CALL).await.expect("list");
+        let other = cluster.client(i).members(Consistency::Linearizable, CALL_TIMEOUT).await.expect("list");
         assert!(first.same_membership(&other));
     }
     let id = cluster.id(learner).await;
@@ -108,18 +109,18 @@ async fn all_members_list_the_same_and_a_learner_shows_as_one() {
 }
 
 #[tokio::test]
-async fn without_quorum_only_a_serializable_list_is_answered() {
+async fn only_a_serializable_member_list_works_without_quorum() {
     let mut cluster = EtcdCluster::start(3).await;
     let client = cluster.client(2);
     cluster.member_mut(0).kill();
     cluster.member_mut(1).kill();
-    until(PATIENCE, "the member left alone follows no leader", async || {
-        client.status(CALL).await.is_ok_and(|s| s.status.leader.is_none())
+    until(SETTLE_TIMEOUT, "the member left alone follows no leader", async || {
+        client.status(CALL_TIMEOUT).await.is_ok_and(|s| s.status.leader.is_none())
     })
     .await;
 
-    let known = client.members(Consistency::Serializable, CALL).await.expect("its own knowledge");
-    assert_eq!(known.members.len(), 3);
+    let local_list = client.members(Consistency::Serializable, CALL_TIMEOUT).await.expect("its own knowledge");
+    assert_eq!(local_list.members.len(), 3);
     let short = Duration::from_millis(300);
     let confirmed = client.members(Consistency::Linearizable, short).await;
     assert!(matches!(confirmed, Err(EtcdError::Deadline { deadline }) if deadline == short), "{confirmed:?}");
@@ -128,68 +129,71 @@ async fn without_quorum_only_a_serializable_list_is_answered() {
         matches!(written, Err(EtcdError::Deadline { .. } | EtcdError::NoLeader | EtcdError::NoMajority { .. })),
         "{written:?}"
     );
-    let status = client.status(CALL).await.expect("status still comes");
+    let status = client.status(CALL_TIMEOUT).await.expect("status still comes");
     assert!(status.status.errors.iter().any(|e| e.contains("no leader")), "{:?}", status.status.errors);
 }
 
 #[tokio::test]
-async fn a_frozen_member_costs_the_deadline_and_a_thawed_one_answers_the_same_client() {
+async fn paused_member_times_out_and_works_again_after_resuming() {
     let cluster = EtcdCluster::start(1).await;
     let client = cluster.client(0);
-    client.status(CALL).await.expect("status");
+    client.status(CALL_TIMEOUT).await.expect("status");
     cluster.member(0).pause();
     let frozen = client.status(Duration::from_millis(200)).await;
     assert!(matches!(frozen, Err(EtcdError::Deadline { .. })), "{frozen:?}");
     cluster.member(0).resume();
-    until(PATIENCE, "it answers again", async || client.status(CALL).await.is_ok()).await;
+    until(SETTLE_TIMEOUT, "it answers again", async || client.status(CALL_TIMEOUT).await.is_ok()).await;
 }
 
 #[tokio::test]
-async fn a_client_finds_its_member_again_after_a_restart() {
+async fn client_reconnects_after_a_member_restart() {
     let mut cluster = EtcdCluster::start(1).await;
     let client = cluster.client(0);
-    let before = client.status(CALL).await.expect("status").member_id;
+    let before = client.status(CALL_TIMEOUT).await.expect("status").member_id;
     cluster.member_mut(0).kill();
     until(
-        PATIENCE,
+        SETTLE_TIMEOUT,
         "the refusal shows",
-        async || matches!(client.status(CALL).await, Err(e) if e.to_string() == "connection refused"),
+        async || matches!(client.status(CALL_TIMEOUT).await, Err(e) if e.to_string() == "connection refused"),
     )
     .await;
     cluster.member_mut(0).run();
-    until(PATIENCE, "it answers again", async || client.status(CALL).await.is_ok_and(|s| s.member_id == before)).await;
+    until(SETTLE_TIMEOUT, "it answers again", async || {
+        client.status(CALL_TIMEOUT).await.is_ok_and(|s| s.member_id == before)
+    })
+    .await;
 }
 
 #[tokio::test]
-async fn a_member_is_reached_through_a_unix_socket() {
+async fn connects_through_a_unix_socket() {
     let cluster = EtcdCluster::start(1).await;
     let dir = tempfile::tempdir().expect("directory");
     let path = dir.path().join("tunnel");
     let target = cluster.member(0).client_url().trim_start_matches("http://").to_owned();
     let listener = UnixListener::bind(&path).expect("socket");
     let tunnel = tokio::spawn(async move {
-        while let Ok((mut near, _)) = listener.accept().await {
-            let mut far = TcpStream::connect(&target).await.expect("etcd");
-            tokio::spawn(async move { copy_bidirectional(&mut near, &mut far).await });
+        while let Ok((mut local, _)) = listener.accept().await {
+            let mut remote = TcpStream::connect(&target).await.expect("etcd");
+            tokio::spawn(async move { copy_bidirectional(&mut local, &mut remote).await });
         }
     });
     let url = cluster.member(0).client_url();
     let client = MemberClient::connect(&MemberEndpoint::unix(url, &path)).expect("client");
-    assert_eq!(client.status(CALL).await.expect("status").member_id, cluster.id(0).await);
-    assert_eq!(client.members(Consistency::Linearizable, CALL).await.expect("list").members.len(), 1);
-    assert!(client.health(CALL).await.expect("health").healthy());
+    assert_eq!(client.status(CALL_TIMEOUT).await.expect("status").member_id, cluster.id(0).await);
+    assert_eq!(client.members(Consistency::Linearizable, CALL_TIMEOUT).await.expect("list").members.len(), 1);
+    assert!(client.health(CALL_TIMEOUT).await.expect("health").healthy());
     tunnel.abort();
 
-    let gone = MemberClient::connect(&MemberEndpoint::unix(url, dir.path().join("gone"))).expect("client");
-    let error = gone.status(CALL).await.expect_err("no socket");
+    let missing_socket = MemberClient::connect(&MemberEndpoint::unix(url, dir.path().join("gone"))).expect("client");
+    let error = missing_socket.status(CALL_TIMEOUT).await.expect_err("no socket");
     assert_eq!(error.to_string(), "the SSH tunnel is closed");
 }
 
 #[tokio::test]
-async fn health_and_metrics_come_over_plain_http() {
+async fn reads_health_and_metrics_over_http() {
     let cluster = EtcdCluster::start(1).await;
-    assert!(cluster.client(0).health(CALL).await.expect("health").healthy());
-    assert!(cluster.client(0).metrics(CALL).await.expect("metrics").contains("etcd_server_has_leader 1"));
+    assert!(cluster.client(0).health(CALL_TIMEOUT).await.expect("health").healthy());
+    assert!(cluster.client(0).metrics(CALL_TIMEOUT).await.expect("metrics").contains("etcd_server_has_leader 1"));
 }
 
 #[tokio::test]
@@ -197,9 +201,9 @@ async fn calls_can_be_made_from_spawned_tasks() {
     let cluster = EtcdCluster::start(1).await;
     let client = cluster.client(0);
     let reply = tokio::spawn(async move {
-        client.members(Consistency::Linearizable, CALL).await?;
-        client.canary_get(KEY, CALL).await?;
-        client.status(CALL).await
+        client.members(Consistency::Linearizable, CALL_TIMEOUT).await?;
+        client.canary_get(KEY, CALL_TIMEOUT).await?;
+        client.status(CALL_TIMEOUT).await
     });
     reply.await.expect("task").expect("status");
 }

@@ -1,10 +1,11 @@
 //! Keys, watches and leases against real etcd processes. Invariant: nothing here asserts how long a thing took.
 
 use quorate_etcd::{
-    Change, Heard, KeyWatch, MemberClient, Pair, PutLease, Range, RangeEnd, WatchEnd, WatchRange, Write, etcd_client,
+    GuardedTxn, KeyWatch, MemberClient, Pair, PutLease, Range, RangeEnd, WatchEnd, WatchRange, WatchedEvent, Write,
+    etcd_client,
 };
 use quorate_testkit::{
-    etcd::{CALL, EtcdCluster, PATIENCE, SecuredEtcd},
+    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd},
     until::until,
 };
 use tokio::time::timeout;
@@ -15,12 +16,12 @@ fn write(key: &str, value: &[u8], lease: PutLease) -> Write {
 
 /// Writes without a guard; the revision.
 async fn put(client: &MemberClient, key: &str, value: &[u8]) -> i64 {
-    let change = Change { seen: Vec::new(), writes: vec![write(key, value, PutLease::None)] };
-    client.change(&change, CALL).await.expect("put").revision
+    let change = GuardedTxn { guards: Vec::new(), writes: vec![write(key, value, PutLease::None)] };
+    client.guarded_txn(&change, CALL_TIMEOUT).await.expect("put").revision
 }
 
 async fn compact(client: &MemberClient, revision: i64) {
-    let compacted = client.call(CALL, async |etcd| {
+    let compacted = client.call(CALL_TIMEOUT, async |etcd| {
         let physical = etcd_client::CompactionOptions::new().with_physical();
         etcd.kv_client().compact(revision, Some(physical)).await?;
         Ok(())
@@ -28,27 +29,27 @@ async fn compact(client: &MemberClient, revision: i64) {
     compacted.await.expect("compacted");
 }
 
-fn all() -> Range {
+fn all_keys() -> Range {
     Range { end: RangeEnd::Last, ..Range::default() }
 }
 
-async fn hear(watch: &mut KeyWatch, changes: usize) -> Vec<Heard> {
-    let mut heard = Vec::new();
-    while heard.len() < changes {
-        heard.extend(timeout(PATIENCE, watch.next()).await.expect("in time").expect("news").heard);
+async fn collect_events(watch: &mut KeyWatch, count: usize) -> Vec<WatchedEvent> {
+    let mut events = Vec::new();
+    while events.len() < count {
+        events.extend(timeout(SETTLE_TIMEOUT, watch.next()).await.expect("in time").expect("news").events);
     }
-    heard
+    events
 }
 
 #[tokio::test]
-async fn pages_at_one_revision_show_what_was_there_then() {
+async fn pages_at_a_fixed_revision_ignore_later_writes() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     for n in 0..7 {
         put(&client, &format!("k{n}"), b"v").await;
     }
-    let mut page = Range { limit: 3, keys_only: true, ..all() };
-    let first = client.range(&page, CALL).await.expect("page");
+    let mut page = Range { limit: 3, keys_only: true, ..all_keys() };
+    let first = client.range(&page, CALL_TIMEOUT).await.expect("page");
     assert_eq!((first.pairs.len(), first.more, first.count), (3, true, 7));
     assert!(first.pairs.iter().all(|pair| pair.value.is_empty() && pair.mod_revision > 0));
     put(&client, "k35", b"too late").await;
@@ -56,7 +57,7 @@ async fn pages_at_one_revision_show_what_was_there_then() {
     page.revision = first.revision;
     loop {
         page.from = [keys.last().expect("a key").as_slice(), &[0]].concat();
-        let next = client.range(&page, CALL).await.expect("page");
+        let next = client.range(&page, CALL_TIMEOUT).await.expect("page");
         keys.extend(next.pairs.into_iter().map(|pair| pair.key));
         if !next.more {
             break;
@@ -64,178 +65,182 @@ async fn pages_at_one_revision_show_what_was_there_then() {
     }
     let expected: Vec<Vec<u8>> = (0..7).map(|n| format!("k{n}").into_bytes()).collect();
     assert_eq!(keys, expected);
-    let now = put(&client, "k0", b"again").await;
-    compact(&client, now).await;
-    let error = client.range(&page, CALL).await.expect_err("its revision is gone");
+    let revision = put(&client, "k0", b"again").await;
+    compact(&client, revision).await;
+    let error = client.range(&page, CALL_TIMEOUT).await.expect_err("its revision is gone");
     assert!(error.is_compacted(), "{error}");
-    let count = client.range(&Range { count_only: true, ..all() }, CALL).await.expect("count");
+    let count = client.range(&Range { count_only: true, ..all_keys() }, CALL_TIMEOUT).await.expect("count");
     assert_eq!((count.count, count.pairs.len()), (8, 0));
 }
 
 #[tokio::test]
-async fn a_range_ends_where_its_prefix_does() {
+async fn prefix_range_contains_only_keys_with_the_prefix() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     for key in ["/a", "/a/1", "/a/2", "/a0", "/b"] {
         put(&client, key, b"").await;
     }
-    let below = Range { from: b"/a/".to_vec(), end: RangeEnd::of_prefix(b"/a/"), ..Range::default() };
+    let prefix_range = Range { from: b"/a/".to_vec(), end: RangeEnd::of_prefix(b"/a/"), ..Range::default() };
     let keys: Vec<Vec<u8>> =
-        client.range(&below, CALL).await.expect("range").pairs.into_iter().map(|p| p.key).collect();
+        client.range(&prefix_range, CALL_TIMEOUT).await.expect("range").pairs.into_iter().map(|p| p.key).collect();
     assert_eq!(keys, [b"/a/1".to_vec(), b"/a/2".to_vec()]);
-    let one = client.range(&Range::of("/a"), CALL).await.expect("one");
-    assert_eq!((one.pairs.len(), one.count), (1, 1));
-    assert_eq!(client.range(&Range::of("/none"), CALL).await.expect("none").pairs, []);
-    let (deleted, _) = client.delete_range(b"/a/", &RangeEnd::of_prefix(b"/a/"), CALL).await.expect("delete");
-    assert_eq!((deleted, client.range(&all(), CALL).await.expect("left").count), (2, 3));
+    let single = client.range(&Range::single("/a"), CALL_TIMEOUT).await.expect("one");
+    assert_eq!((single.pairs.len(), single.count), (1, 1));
+    assert_eq!(client.range(&Range::single("/none"), CALL_TIMEOUT).await.expect("none").pairs, []);
+    let (deleted, _) = client.delete_range(b"/a/", &RangeEnd::of_prefix(b"/a/"), CALL_TIMEOUT).await.expect("delete");
+    assert_eq!((deleted, client.range(&all_keys(), CALL_TIMEOUT).await.expect("left").count), (2, 3));
 }
 
 #[tokio::test]
-async fn a_change_is_done_whole_or_says_what_it_found() {
+async fn guarded_txn_applies_atomically_or_returns_the_current_keys() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     let first = put(&client, "a", b"1").await;
-    let rename = Change {
-        seen: vec![(b"a".to_vec(), first), (b"b".to_vec(), 0)],
+    let rename = GuardedTxn {
+        guards: vec![(b"a".to_vec(), first), (b"b".to_vec(), 0)],
         writes: vec![write("b", b"1", PutLease::None), Write::Delete { key: b"a".to_vec() }],
     };
-    let done = client.change(&rename, CALL).await.expect("renamed");
-    assert!(done.done && done.revision == first + 1 && done.found.is_empty());
-    let lost = client.change(&rename, CALL).await.expect("lost");
-    assert!(!lost.done);
-    let found: Vec<(&[u8], i64)> = lost.found.iter().map(|p| (p.key.as_slice(), p.mod_revision)).collect();
-    assert_eq!(found, [(&b"b"[..], done.revision)], "those that are there");
-    let pair = client.range(&Range::of("b"), CALL).await.expect("range").pairs.remove(0);
-    let whole = Pair {
+    let applied = client.guarded_txn(&rename, CALL_TIMEOUT).await.expect("renamed");
+    assert!(applied.succeeded && applied.revision == first + 1 && applied.current.is_empty());
+    let conflict = client.guarded_txn(&rename, CALL_TIMEOUT).await.expect("lost");
+    assert!(!conflict.succeeded);
+    let current: Vec<(&[u8], i64)> = conflict.current.iter().map(|p| (p.key.as_slice(), p.mod_revision)).collect();
+    assert_eq!(current, [(&b"b"[..], applied.revision)], "those that are there");
+    let pair = client.range(&Range::single("b"), CALL_TIMEOUT).await.expect("range").pairs.remove(0);
+    let expected = Pair {
         key: b"b".to_vec(),
         value: b"1".to_vec(),
-        create_revision: done.revision,
-        mod_revision: done.revision,
+        create_revision: applied.revision,
+        mod_revision: applied.revision,
         version: 1,
         lease: 0,
     };
-    assert_eq!(pair, whole);
+    assert_eq!(pair, expected);
 }
 
 #[tokio::test]
-async fn a_value_near_the_limit_is_written_and_a_larger_one_refused() {
+async fn accepts_a_value_near_the_size_limit_and_rejects_a_larger_one() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     put(&client, "large", &vec![b'x'; 1_400_000]).await;
-    let change = Change { seen: vec![], writes: vec![write("large", &vec![b'x'; 1_600_000], PutLease::None)] };
-    let error = client.change(&change, CALL).await.expect_err("too large");
+    let change = GuardedTxn { guards: vec![], writes: vec![write("large", &vec![b'x'; 1_600_000], PutLease::None)] };
+    let error = client.guarded_txn(&change, CALL_TIMEOUT).await.expect_err("too large");
     assert!(error.is_too_large() && !error.may_have_happened(), "{error}");
     for n in 0..5 {
         put(&client, &format!("large{n}"), &vec![b'x'; 1_400_000]).await;
     }
-    let reply = client.range(&all(), CALL).await.expect("7 MiB and more in one answer");
+    let reply = client.range(&all_keys(), CALL_TIMEOUT).await.expect("7 MiB and more in one answer");
     assert_eq!(reply.pairs.iter().map(|p| p.value.len()).sum::<usize>(), 6 * 1_400_000);
 }
 
 #[tokio::test]
-async fn a_lease_goes_with_its_keys_and_is_kept_by_a_write_that_keeps_it() {
+async fn put_can_keep_a_lease_and_revoking_it_deletes_its_keys() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
-    let lease = client.grant_lease(600, CALL).await.expect("grant");
-    let writes = |lease| Change { seen: vec![], writes: vec![write("a", b"1", lease)] };
-    client.change(&writes(PutLease::Of(lease)), CALL).await.expect("put");
-    client.change(&writes(PutLease::Keep), CALL).await.expect("put again");
-    let told = client.lease(lease, true, CALL).await.expect("lease");
-    assert_eq!((told.id, told.granted, told.keys), (lease, 600, vec![b"a".to_vec()]));
-    assert!((1..=600).contains(&told.ttl));
-    assert_eq!(client.leases(CALL).await.expect("leases"), [lease]);
-    assert_eq!(client.keep_lease_alive(lease, CALL).await.expect("alive"), 600);
-    client.change(&writes(PutLease::None), CALL).await.expect("dropped");
-    assert_eq!(client.lease(lease, true, CALL).await.expect("lease").keys, Vec::<Vec<u8>>::new());
-    client.change(&writes(PutLease::Of(lease)), CALL).await.expect("put");
-    client.revoke_lease(lease, CALL).await.expect("revoke");
-    assert_eq!(client.range(&Range::of("a"), CALL).await.expect("range").pairs, []);
-    assert_eq!(client.lease(lease, false, CALL).await.expect("an answer").ttl, -1);
-    assert!(client.keep_lease_alive(lease, CALL).await.expect("an answer") <= 0);
-    let gone = client.change(&writes(PutLease::Of(lease)), CALL).await.expect_err("no such lease");
-    assert!(gone.is_lease_gone() && !gone.may_have_happened(), "{gone}");
-    let gone = client.revoke_lease(lease, CALL).await.expect_err("no such lease");
-    assert!(gone.is_lease_gone(), "{gone}");
+    let lease = client.grant_lease(600, CALL_TIMEOUT).await.expect("grant");
+    let writes = |lease| GuardedTxn { guards: vec![], writes: vec![write("a", b"1", lease)] };
+    client.guarded_txn(&writes(PutLease::Id(lease)), CALL_TIMEOUT).await.expect("put");
+    client.guarded_txn(&writes(PutLease::Keep), CALL_TIMEOUT).await.expect("put again");
+    let reply = client.lease(lease, true, CALL_TIMEOUT).await.expect("lease");
+    assert_eq!((reply.id, reply.granted, reply.keys), (lease, 600, vec![b"a".to_vec()]));
+    assert!((1..=600).contains(&reply.ttl));
+    assert_eq!(client.leases(CALL_TIMEOUT).await.expect("leases"), [lease]);
+    assert_eq!(client.keep_lease_alive(lease, CALL_TIMEOUT).await.expect("alive"), 600);
+    client.guarded_txn(&writes(PutLease::None), CALL_TIMEOUT).await.expect("dropped");
+    assert_eq!(client.lease(lease, true, CALL_TIMEOUT).await.expect("lease").keys, Vec::<Vec<u8>>::new());
+    client.guarded_txn(&writes(PutLease::Id(lease)), CALL_TIMEOUT).await.expect("put");
+    client.revoke_lease(lease, CALL_TIMEOUT).await.expect("revoke");
+    assert_eq!(client.range(&Range::single("a"), CALL_TIMEOUT).await.expect("range").pairs, []);
+    assert_eq!(client.lease(lease, false, CALL_TIMEOUT).await.expect("an answer").ttl, -1);
+    assert!(client.keep_lease_alive(lease, CALL_TIMEOUT).await.expect("an answer") <= 0);
+    let error = client.guarded_txn(&writes(PutLease::Id(lease)), CALL_TIMEOUT).await.expect_err("no such lease");
+    assert!(error.is_lease_not_found() && !error.may_have_happened(), "{error}");
+    let error = client.revoke_lease(lease, CALL_TIMEOUT).await.expect_err("no such lease");
+    assert!(error.is_lease_not_found(), "{error}");
 }
 
 #[tokio::test]
-async fn a_watch_tells_what_was_before_and_begins_where_it_is_told_to() {
+async fn watch_starts_at_a_revision_and_reports_previous_values() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     let first = put(&client, "/a/x", b"1").await;
     put(&client, "/b", b"not watched").await;
     put(&client, "/a/x", b"2").await;
-    client.delete_range(b"/a/x", &RangeEnd::Single, CALL).await.expect("delete");
-    let range = WatchRange { from: b"/a/".to_vec(), end: RangeEnd::of_prefix(b"/a/"), start: first, before: true };
-    let mut watch = client.watch(&range, CALL).await.expect("a watch");
-    let heard = hear(&mut watch, 3).await;
-    let said: Vec<_> = heard
+    client.delete_range(b"/a/x", &RangeEnd::Single, CALL_TIMEOUT).await.expect("delete");
+    let range =
+        WatchRange { from: b"/a/".to_vec(), end: RangeEnd::of_prefix(b"/a/"), start: first, with_previous: true };
+    let mut watch = client.watch(&range, CALL_TIMEOUT).await.expect("a watch");
+    let events = collect_events(&mut watch, 3).await;
+    let summaries: Vec<_> = events
         .iter()
-        .map(|h| (h.pair.value.as_slice(), h.deleted, h.before.as_ref().map(|p| p.value.as_slice())))
+        .map(|h| (h.pair.value.as_slice(), h.deleted, h.previous.as_ref().map(|p| p.value.as_slice())))
         .collect();
     assert_eq!(
-        said,
+        summaries,
         [(&b"1"[..], false, None), (&b"2"[..], false, Some(&b"1"[..])), (&b""[..], true, Some(&b"2"[..]))]
     );
     put(&client, "/b", b"2").await;
-    let now = put(&client, "/c", b"3").await;
-    watch.ask_progress().await.expect("asked");
-    let progress = timeout(PATIENCE, watch.next()).await.expect("in time").expect("progress");
-    assert!(progress.heard.is_empty() && progress.revision >= now);
+    let revision = put(&client, "/c", b"3").await;
+    watch.request_progress().await.expect("asked");
+    let progress = timeout(SETTLE_TIMEOUT, watch.next()).await.expect("in time").expect("progress");
+    assert!(progress.events.is_empty() && progress.revision >= revision);
 }
 
 #[tokio::test]
-async fn a_watch_from_before_a_compaction_says_where_it_can_begin() {
+async fn watch_from_a_compacted_revision_reports_the_oldest_one() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     put(&client, "a", b"1").await;
     let second = put(&client, "a", b"2").await;
     let third = put(&client, "a", b"3").await;
     compact(&client, second).await;
-    let range = WatchRange { from: b"a".to_vec(), start: 1, before: true, ..WatchRange::default() };
-    let end = match client.watch(&range, CALL).await {
+    let range = WatchRange { from: b"a".to_vec(), start: 1, with_previous: true, ..WatchRange::default() };
+    let end = match client.watch(&range, CALL_TIMEOUT).await {
         Err(end) => end,
-        Ok(mut watch) => timeout(PATIENCE, watch.next()).await.expect("in time").expect_err("compacted"),
+        Ok(mut watch) => timeout(SETTLE_TIMEOUT, watch.next()).await.expect("in time").expect_err("compacted"),
     };
-    assert!(matches!(end, WatchEnd::Compacted(at) if at == second), "{end:?}");
+    assert!(matches!(end, WatchEnd::Compacted(revision) if revision == second), "{end:?}");
     let again = WatchRange { start: second + 1, ..range };
-    let mut watch = client.watch(&again, CALL).await.expect("a watch");
-    let heard = hear(&mut watch, 1).await;
-    assert_eq!((heard[0].pair.mod_revision, heard[0].before.as_ref().map(|p| p.mod_revision)), (third, Some(second)));
+    let mut watch = client.watch(&again, CALL_TIMEOUT).await.expect("a watch");
+    let events = collect_events(&mut watch, 1).await;
+    assert_eq!(
+        (events[0].pair.mod_revision, events[0].previous.as_ref().map(|p| p.mod_revision)),
+        (third, Some(second))
+    );
 }
 
 #[tokio::test]
-async fn a_large_answer_of_a_watch_comes_in_parts_and_whole() {
+async fn fragmented_watch_response_delivers_all_events() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     let first = put(&client, "k", b"1").await;
     for _ in 0..6 {
         put(&client, "k", &vec![b'x'; 1_000_000]).await;
     }
-    let range = WatchRange { from: b"k".to_vec(), start: first, before: true, ..WatchRange::default() };
-    let mut watch = client.watch(&range, CALL).await.expect("a watch");
-    let heard = hear(&mut watch, 7).await;
-    let revisions: Vec<i64> = heard.iter().map(|h| h.pair.mod_revision).collect();
+    let range = WatchRange { from: b"k".to_vec(), start: first, with_previous: true, ..WatchRange::default() };
+    let mut watch = client.watch(&range, CALL_TIMEOUT).await.expect("a watch");
+    let events = collect_events(&mut watch, 7).await;
+    let revisions: Vec<i64> = events.iter().map(|h| h.pair.mod_revision).collect();
     assert_eq!(revisions, (first..first + 7).collect::<Vec<_>>());
 }
 
 #[tokio::test]
-async fn a_watch_ends_with_its_member() {
+async fn watch_ends_when_its_member_dies() {
     let mut etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     let range = WatchRange { end: RangeEnd::Last, ..WatchRange::default() };
-    let mut watch = client.watch(&range, CALL).await.expect("a watch");
+    let mut watch = client.watch(&range, CALL_TIMEOUT).await.expect("a watch");
     etcd.member_mut(0).kill();
-    let end = timeout(PATIENCE, watch.next()).await.expect("in time").expect_err("it is dead");
+    let end = timeout(SETTLE_TIMEOUT, watch.next()).await.expect("in time").expect_err("it is dead");
     assert!(matches!(end, WatchEnd::Broken(_)), "{end:?}");
 }
 
 #[tokio::test]
-async fn a_user_may_what_its_roles_say() {
+async fn granted_ranges_match_the_roles_of_the_user() {
     let etcd = SecuredEtcd::start().await;
-    etcd.enable_users().await;
-    let root = etcd.client(&etcd.with_login());
-    let made = root.call(CALL, async |etcd| {
+    etcd.enable_auth().await;
+    let root = etcd.client(&etcd.root_credentials());
+    let created = root.call(CALL_TIMEOUT, async |etcd| {
         use etcd_client::Permission;
         let mut auth = etcd.auth_client();
         auth.user_add("anna".to_owned(), "anna's password".to_owned(), None).await?;
@@ -246,37 +251,37 @@ async fn a_user_may_what_its_roles_say() {
         auth.user_grant_role("anna".to_owned(), "reader".to_owned()).await?;
         Ok(())
     });
-    made.await.expect("users and roles");
+    created.await.expect("users and roles");
     let login = |user: &str| {
-        let material = etcd.with_login();
-        etcd.client(&quorate_etcd::Material {
+        let credentials = etcd.root_credentials();
+        etcd.client(&quorate_etcd::RawCredentials {
             user: user.into(),
             password: format!("{user}'s password").into(),
-            ..material
+            ..credentials
         })
     };
-    assert_eq!(root.granted(CALL).await.expect("root"), None, "root may everything");
+    assert_eq!(root.granted_ranges(CALL_TIMEOUT).await.expect("root"), None, "root may everything");
     let anna = login("anna");
-    let granted = anna.granted(CALL).await.expect("anna").expect("some ranges");
-    let said: Vec<_> = granted.iter().map(|g| (g.from.as_slice(), g.end.clone(), g.read, g.write)).collect();
+    let granted = anna.granted_ranges(CALL_TIMEOUT).await.expect("anna").expect("some ranges");
+    let summaries: Vec<_> = granted.iter().map(|g| (g.from.as_slice(), g.end.clone(), g.read, g.write)).collect();
     assert_eq!(
-        said,
+        summaries,
         [(&b"/a/"[..], RangeEnd::of_prefix(b"/a/"), true, false), (&b"/b"[..], RangeEnd::Single, true, true)]
     );
-    let below = Range { from: b"/a/".to_vec(), end: RangeEnd::of_prefix(b"/a/"), ..Range::default() };
-    assert_eq!(anna.range(&below, CALL).await.expect("hers").pairs, []);
+    let prefix_range = Range { from: b"/a/".to_vec(), end: RangeEnd::of_prefix(b"/a/"), ..Range::default() };
+    assert_eq!(anna.range(&prefix_range, CALL_TIMEOUT).await.expect("hers").pairs, []);
     put(&anna, "/b", b"1").await;
-    let error = anna.range(&all(), CALL).await.expect_err("not hers");
+    let error = anna.range(&all_keys(), CALL_TIMEOUT).await.expect_err("not hers");
     assert!(error.is_denied(), "{error}");
-    let change = Change { seen: vec![], writes: vec![write("/a/x", b"1", PutLease::None)] };
-    let error = anna.change(&change, CALL).await.expect_err("only to read");
+    let change = GuardedTxn { guards: vec![], writes: vec![write("/a/x", b"1", PutLease::None)] };
+    let error = anna.guarded_txn(&change, CALL_TIMEOUT).await.expect_err("only to read");
     assert!(error.is_denied() && !error.may_have_happened(), "{error}");
     let bert = login("bert");
-    assert_eq!(bert.granted(CALL).await.expect("bert"), Some(Vec::new()), "a user without rights");
-    assert!(bert.range(&below, CALL).await.expect_err("not his").is_denied());
-    until(PATIENCE, "a watch of it is refused", async || {
+    assert_eq!(bert.granted_ranges(CALL_TIMEOUT).await.expect("bert"), Some(Vec::new()), "a user without rights");
+    assert!(bert.range(&prefix_range, CALL_TIMEOUT).await.expect_err("not his").is_denied());
+    until(SETTLE_TIMEOUT, "a watch of it is refused", async || {
         let range = WatchRange { end: RangeEnd::Last, ..WatchRange::default() };
-        match bert.watch(&range, CALL).await {
+        match bert.watch(&range, CALL_TIMEOUT).await {
             Err(WatchEnd::Broken(_)) => true,
             Err(WatchEnd::Compacted(_)) => false,
             Ok(mut watch) => matches!(watch.next().await, Err(WatchEnd::Broken(_))),

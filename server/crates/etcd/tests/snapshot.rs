@@ -1,21 +1,21 @@
 //! Snapshots of real etcd processes as streams. Invariant: nothing here asserts how long a thing took.
 
 use quorate_etcd::{EtcdError, MemberClient, SnapshotStream};
-use quorate_testkit::etcd::{CALL, EtcdCluster, PATIENCE};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
 use std::time::Duration;
 
 /// More than connections hold while nobody reads.
-const MANY: usize = 48;
+const LARGE_SNAPSHOT_MIB: usize = 48;
 
 async fn fill(client: &MemberClient, megabytes: usize) {
     let value = vec![7; 1 << 20];
     for n in 0..megabytes {
-        client.canary_put(format!("/blob/{n}").as_bytes(), &value, PATIENCE).await.expect("put");
+        client.canary_put(format!("/blob/{n}").as_bytes(), &value, SETTLE_TIMEOUT).await.expect("put");
     }
 }
 
 /// All that comes: how many bytes, and why it ended.
-async fn rest(stream: &mut SnapshotStream, deadline: Duration) -> (u64, Result<(), EtcdError>) {
+async fn drain(stream: &mut SnapshotStream, deadline: Duration) -> (u64, Result<(), EtcdError>) {
     let mut bytes = 0;
     loop {
         match stream.next(deadline).await {
@@ -27,40 +27,40 @@ async fn rest(stream: &mut SnapshotStream, deadline: Duration) -> (u64, Result<(
 }
 
 #[tokio::test]
-async fn a_snapshot_comes_to_its_last_byte_and_says_what_is_still_to_come() {
+async fn snapshot_stream_is_complete_and_reports_the_remaining_bytes() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     fill(&client, 3).await;
-    let mut stream = client.snapshot(CALL).await.expect("begun");
-    let first = stream.next(PATIENCE).await.expect("a chunk").expect("not the end");
-    let whole = first.bytes.len() as u64 + first.remaining;
-    assert_eq!(whole % 512, 32, "pages, and etcd's digest");
+    let mut stream = client.snapshot(CALL_TIMEOUT).await.expect("begun");
+    let first = stream.next(SETTLE_TIMEOUT).await.expect("a chunk").expect("not the end");
+    let total = first.bytes.len() as u64 + first.remaining;
+    assert_eq!(total % 512, 32, "pages, and etcd's digest");
     let mut remaining = first.remaining;
-    while let Some(chunk) = stream.next(PATIENCE).await.expect("a chunk") {
+    while let Some(chunk) = stream.next(SETTLE_TIMEOUT).await.expect("a chunk") {
         remaining -= chunk.bytes.len() as u64;
         assert_eq!(chunk.remaining, remaining);
     }
     assert_eq!(remaining, 0);
-    assert!(whole > 3 << 20);
+    assert!(total > 3 << 20);
 }
 
 #[tokio::test]
-async fn a_member_that_dies_or_hangs_midway_ends_the_stream_with_an_error() {
+async fn snapshot_stream_fails_if_the_member_dies_or_hangs() {
     let mut etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
-    fill(&client, MANY).await;
-    let mut stream = client.snapshot(CALL).await.expect("begun");
-    let first = stream.next(PATIENCE).await.expect("a chunk").expect("not the end");
+    fill(&client, LARGE_SNAPSHOT_MIB).await;
+    let mut stream = client.snapshot(CALL_TIMEOUT).await.expect("begun");
+    let first = stream.next(SETTLE_TIMEOUT).await.expect("a chunk").expect("not the end");
     etcd.member(0).pause();
-    let (bytes, end) = rest(&mut stream, Duration::from_millis(300)).await;
-    assert!(end.is_err_and(|error| error.is_silence()), "it hangs");
+    let (bytes, end) = drain(&mut stream, Duration::from_millis(300)).await;
+    assert!(end.is_err_and(|error| error.is_unresponsive()), "it hangs");
     assert!(bytes < first.remaining);
     etcd.member(0).resume();
 
-    let mut stream = client.snapshot(PATIENCE).await.expect("begun");
-    let first = stream.next(PATIENCE).await.expect("a chunk").expect("not the end");
+    let mut stream = client.snapshot(SETTLE_TIMEOUT).await.expect("begun");
+    let first = stream.next(SETTLE_TIMEOUT).await.expect("a chunk").expect("not the end");
     etcd.member_mut(0).kill();
-    let (bytes, end) = rest(&mut stream, PATIENCE).await;
+    let (bytes, end) = drain(&mut stream, SETTLE_TIMEOUT).await;
     assert!(end.is_err(), "it is dead");
     assert!(bytes < first.remaining);
 }

@@ -6,7 +6,7 @@ use std::{env, error::Error};
 use tokio::time::Instant;
 
 /// More than any page is.
-const ANSWER_MAX: usize = 256 << 20;
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -16,18 +16,18 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
     let page: i64 = page.parse()?;
     let client = Client::connect([endpoint], None).await?;
-    let mut kv = client.kv_client().max_decoding_message_size(ANSWER_MAX);
-    let begun = Instant::now();
+    let mut kv = client.kv_client().max_decoding_message_size(MAX_RESPONSE_BYTES);
+    let started = Instant::now();
     let (mut from, mut revision, mut keys) = (vec![0], 0, 0);
     loop {
         // To the end of all keys: etcd counts what is left of the range with each page.
         let options = GetOptions::new().with_range(vec![0]).with_keys_only().with_limit(page).with_revision(revision);
-        let answer = kv.get(from, Some(options)).await?;
-        revision = answer.header().map_or(0, |header| header.revision());
-        keys += answer.kvs().len();
-        let Some(last) = answer.kvs().last().filter(|_| answer.more()) else { break };
+        let response = kv.get(from, Some(options)).await?;
+        revision = response.header().map_or(0, |header| header.revision());
+        keys += response.kvs().len();
+        let Some(last) = response.kvs().last().filter(|_| response.more()) else { break };
         from = [last.key(), &[0]].concat();
     }
-    println!("{{\"keys\": {keys}, \"seconds\": {:.3}}}", begun.elapsed().as_secs_f64());
+    println!("{{\"keys\": {keys}, \"seconds\": {:.3}}}", started.elapsed().as_secs_f64());
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Writes at a steady rate and tells how long that took: `put ENDPOINT RATE SECONDS BATCH`, RATE transactions a second of BATCH
 //! keys each. Invariant: an open loop, as with real clients: one that waits does not keep the next from being sent.
 
-use quorate_etcd::{Change, MemberClient, MemberEndpoint, PutLease, Write};
+use quorate_etcd::{GuardedTxn, MemberClient, MemberEndpoint, PutLease, Write};
 use std::{env, error::Error, time::Duration};
 use tokio::{
     task::JoinSet,
@@ -11,14 +11,14 @@ use tokio::{
 const DEADLINE: Duration = Duration::from_secs(30);
 
 async fn send(client: MemberClient, number: usize, batch: usize) -> Result<(Duration, i64), quorate_etcd::EtcdError> {
-    let put = |of| {
-        let key = format!("/bench/{:04}/changed-{:020}", number % 10, of).into_bytes();
+    let put = |index| {
+        let key = format!("/bench/{:04}/changed-{:020}", number % 10, index).into_bytes();
         Write::Put { key, value: vec![b'v'; 100], lease: PutLease::None }
     };
-    let change = Change { seen: Vec::new(), writes: (0..batch).map(put).collect() };
-    let begun = Instant::now();
-    let done = client.change(&change, DEADLINE).await?;
-    Ok((begun.elapsed(), done.revision))
+    let change = GuardedTxn { guards: Vec::new(), writes: (0..batch).map(put).collect() };
+    let started = Instant::now();
+    let result = client.guarded_txn(&change, DEADLINE).await?;
+    Ok((started.elapsed(), result.revision))
 }
 
 #[tokio::main]
@@ -32,22 +32,24 @@ async fn main() -> Result<(), Box<dyn Error>> {
     send(client.clone(), 0, 1).await?; // connects
     let mut ticks = interval(Duration::from_secs_f64(1.0 / rate));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    let (mut sent, begun) = (JoinSet::new(), Instant::now());
+    let (mut sent, started) = (JoinSet::new(), Instant::now());
     let mut number = 0;
-    while begun.elapsed().as_secs_f64() < seconds {
+    while started.elapsed().as_secs_f64() < seconds {
         ticks.tick().await;
         sent.spawn(send(client.clone(), number, batch));
         number += 1;
     }
-    let (mut took, mut revision) = (Vec::with_capacity(number), 0);
-    while let Some(ended) = sent.join_next().await {
-        let (time, at) = ended??;
-        took.push(time);
-        revision = revision.max(at);
+    let (mut latencies, mut revision) = (Vec::with_capacity(number), 0);
+    while let Some(result) = sent.join_next().await {
+        let (latency, written_at) = result??;
+        latencies.push(latency);
+        revision = revision.max(written_at);
     }
-    let elapsed = begun.elapsed().as_secs_f64();
-    took.sort();
-    let quantile = |share: usize| took.get(took.len() * share / 100).or(took.last()).map_or(0.0, Duration::as_secs_f64);
+    let elapsed = started.elapsed().as_secs_f64();
+    latencies.sort();
+    let quantile = |percent: usize| {
+        latencies.get(latencies.len() * percent / 100).or(latencies.last()).map_or(0.0, Duration::as_secs_f64)
+    };
     let (p50, p99, changes) = (quantile(50) * 1000.0, quantile(99) * 1000.0, number * batch);
     println!(
         "{{\"changes\": {changes}, \"seconds\": {elapsed:.3}, \"p50_ms\": {p50:.3}, \"p99_ms\": {p99:.3}, \"revision\": {revision}}}"

@@ -1,7 +1,7 @@
 //! Fills an etcd with keys for benchmarks and journeys: `seed ENDPOINT COUNT`. Invariant: the same count gives the same keys:
 //! a thousand a folder, 40 bytes each, with values of 100 bytes. Not for an etcd that anybody needs.
 
-use quorate_etcd::{Change, MemberClient, MemberEndpoint, PutLease, Write};
+use quorate_etcd::{GuardedTxn, MemberClient, MemberEndpoint, PutLease, Write};
 use std::{
     env,
     error::Error,
@@ -22,12 +22,12 @@ const KEY_BYTES: usize = 40;
 const VALUE_BYTES: usize = 100;
 
 /// Spreads a number over 64 bits, so that keys and values are no easy prey for whatever packs them.
-fn spread(number: usize) -> u64 {
+fn scramble(number: usize) -> u64 {
     (number as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 fn key(number: usize) -> Vec<u8> {
-    let mut key = format!("/bench/{:04}/{number:08}-{:016x}", number / 1000, spread(number)).into_bytes();
+    let mut key = format!("/bench/{:04}/{number:08}-{:016x}", number / 1000, scramble(number)).into_bytes();
     key.resize(KEY_BYTES, b'.');
     key
 }
@@ -35,7 +35,7 @@ fn key(number: usize) -> Vec<u8> {
 fn value(number: usize) -> Vec<u8> {
     let mut value = Vec::with_capacity(VALUE_BYTES + 16);
     while value.len() < VALUE_BYTES {
-        value.extend_from_slice(format!("{:016x}", spread(number ^ (value.len() << 32))).as_bytes());
+        value.extend_from_slice(format!("{:016x}", scramble(number ^ (value.len() << 32))).as_bytes());
     }
     value.truncate(VALUE_BYTES);
     value
@@ -49,7 +49,7 @@ async fn write(client: MemberClient, next: Arc<AtomicUsize>, count: usize) -> Re
         }
         let put = |number| Write::Put { key: key(number), value: value(number), lease: PutLease::None };
         let writes = (first..count.min(first + BATCH)).map(put).collect();
-        client.change(&Change { seen: Vec::new(), writes }, DEADLINE).await?;
+        client.guarded_txn(&GuardedTxn { guards: Vec::new(), writes }, DEADLINE).await?;
     }
 }
 
@@ -61,14 +61,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
     let count: usize = count.parse()?;
     let client = MemberClient::connect(&MemberEndpoint::direct(endpoint))?;
-    let (next, begun) = (Arc::new(AtomicUsize::new(0)), Instant::now());
+    let (next, started) = (Arc::new(AtomicUsize::new(0)), Instant::now());
     let mut writers = JoinSet::new();
     for _ in 0..WRITERS {
         writers.spawn(write(client.clone(), next.clone(), count));
     }
-    while let Some(ended) = writers.join_next().await {
-        ended??;
+    while let Some(result) = writers.join_next().await {
+        result??;
     }
-    println!("{{\"keys\": {count}, \"seconds\": {:.3}}}", begun.elapsed().as_secs_f64());
+    println!("{{\"keys\": {count}, \"seconds\": {:.3}}}", started.elapsed().as_secs_f64());
     Ok(())
 }

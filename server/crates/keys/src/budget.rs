@@ -8,21 +8,21 @@ use std::sync::{
 
 /// The limits, and what is taken of them; one for all indexes.
 #[derive(Debug)]
-pub struct Budget {
-    each: usize,
-    all: usize,
-    taken: AtomicUsize,
+pub struct IndexMemoryBudget {
+    per_index_limit: usize,
+    total_limit: usize,
+    used: AtomicUsize,
 }
 
-impl Budget {
+impl IndexMemoryBudget {
     /// At most `each` bytes for the index of one cluster, and `all` bytes for those of all clusters.
-    pub fn new(each: usize, all: usize) -> Self {
-        Self { each, all, taken: AtomicUsize::new(0) }
+    pub fn new(per_index_limit: usize, total_limit: usize) -> Self {
+        Self { per_index_limit, total_limit, used: AtomicUsize::new(0) }
     }
 
     /// Bytes that are taken now.
-    pub fn taken(&self) -> usize {
-        self.taken.load(Ordering::Acquire)
+    pub fn used_bytes(&self) -> usize {
+        self.used.load(Ordering::Acquire)
     }
 }
 
@@ -33,13 +33,13 @@ pub(crate) struct OverBudget(pub String);
 
 /// What one index takes.
 #[derive(Debug)]
-pub(crate) struct Share {
-    budget: Arc<Budget>,
+pub(crate) struct MemoryReservation {
+    budget: Arc<IndexMemoryBudget>,
     bytes: usize,
 }
 
-impl Share {
-    pub fn new(budget: Arc<Budget>) -> Self {
+impl MemoryReservation {
+    pub fn new(budget: Arc<IndexMemoryBudget>) -> Self {
         Self { budget, bytes: 0 }
     }
 
@@ -48,39 +48,39 @@ impl Share {
     /// # Errors
     /// There is not so much; the share is as before.
     pub fn resize(&mut self, bytes: usize) -> Result<(), OverBudget> {
-        let Budget { each, all, taken } = &*self.budget;
-        if bytes > self.bytes && bytes > *each {
+        let IndexMemoryBudget { per_index_limit, total_limit, used } = &*self.budget;
+        if bytes > self.bytes && bytes > *per_index_limit {
             return Err(OverBudget(format!(
                 "the keys exceed the index memory limit of {} MiB per cluster",
-                each >> 20
+                per_index_limit >> 20
             )));
         }
-        let fits = |now: usize| {
-            let new = now.saturating_sub(self.bytes).saturating_add(bytes);
-            (bytes <= self.bytes || new <= *all).then_some(new)
+        let fits = |current: usize| {
+            let new = current.saturating_sub(self.bytes).saturating_add(bytes);
+            (bytes <= self.bytes || new <= *total_limit).then_some(new)
         };
-        match taken.fetch_update(Ordering::AcqRel, Ordering::Acquire, fits) {
+        match used.fetch_update(Ordering::AcqRel, Ordering::Acquire, fits) {
             Ok(_) => self.bytes = bytes,
             Err(_) => {
-                let words = format!("the memory limit of {} MiB for all key indexes is reached", all >> 20);
-                return Err(OverBudget(words));
+                let message = format!("the memory limit of {} MiB for all key indexes is reached", total_limit >> 20);
+                return Err(OverBudget(message));
             }
         }
         Ok(())
     }
 }
 
-impl Share {
+impl MemoryReservation {
     /// Whether so many bytes would fit in place of what it takes.
-    pub fn has_room(&self, bytes: usize) -> bool {
-        bytes <= self.budget.each
-            && self.budget.taken().saturating_sub(self.bytes).saturating_add(bytes) <= self.budget.all
+    pub fn would_fit(&self, bytes: usize) -> bool {
+        bytes <= self.budget.per_index_limit
+            && self.budget.used_bytes().saturating_sub(self.bytes).saturating_add(bytes) <= self.budget.total_limit
     }
 }
 
-impl Drop for Share {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        self.budget.taken.fetch_sub(self.bytes, Ordering::AcqRel);
+        self.budget.used.fetch_sub(self.bytes, Ordering::AcqRel);
     }
 }
 
@@ -89,18 +89,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_share_takes_what_there_is_and_gives_it_back() {
-        let budget = Arc::new(Budget::new(100, 150));
-        let (mut one, mut other) = (Share::new(budget.clone()), Share::new(budget.clone()));
-        assert!(one.resize(101).is_err());
-        one.resize(100).expect("its own limit");
-        assert!(other.resize(51).is_err() && !other.has_room(51) && other.has_room(50));
-        other.resize(50).expect("the limit of all");
-        assert_eq!(budget.taken(), 150);
-        one.resize(10).expect("less");
-        drop(other);
-        assert_eq!(budget.taken(), 10);
-        drop(one);
-        assert_eq!(budget.taken(), 0);
+    fn reservations_respect_both_limits_and_are_released_on_drop() {
+        let budget = Arc::new(IndexMemoryBudget::new(100, 150));
+        let (mut first, mut second) = (MemoryReservation::new(budget.clone()), MemoryReservation::new(budget.clone()));
+        assert!(first.resize(101).is_err());
+        first.resize(100).expect("its own limit");
+        assert!(second.resize(51).is_err() && !second.would_fit(51) && second.would_fit(50));
+        second.resize(50).expect("the limit of all");
+        assert_eq!(budget.used_bytes(), 150);
+        first.resize(10).expect("less");
+        drop(second);
+        assert_eq!(budget.used_bytes(), 10);
+        drop(first);
+        assert_eq!(budget.used_bytes(), 0);
     }
 }

@@ -1,9 +1,9 @@
 //! What becomes of a record that is imported. Invariant: pure; the preview, the plan and the operation itself ask here, so that
 //! what was shown is what is done. A key that has its value already is left alone, so doing it twice does it once.
 
-use crate::files::{EtcdctlHeader, ExportError, FileFormat, ImportError, Record, Writer, stored_record};
-use quorate_domain::keys::{DEFAULT_VALUE_MAX, ImportMode, ImportWhat, KEY_MAX, Key};
-use quorate_etcd::{EtcdError, MemberClient, Pair, stride::less};
+use crate::files::{EtcdctlHeader, ExportError, FileFormat, ImportError, KeyFileWriter, KeyRecord, stored_record};
+use quorate_domain::keys::{DEFAULT_MAX_VALUE_BYTES, ImportAction, ImportMode, Key, MAX_KEY_BYTES};
+use quorate_etcd::{EtcdError, MemberClient, Pair, pager::reduced_limit};
 use std::{collections::BTreeMap, time::Duration};
 
 /// The most keys of one transaction; etcd takes 128 (`--max-txn-ops`).
@@ -17,34 +17,34 @@ pub const OVERSIZED_ADVICE: &str =
     "etcd will reject the value unless the members run with a higher --max-request-bytes";
 
 /// Cuts records into batches that fit into one transaction each.
-pub fn batches(records: Vec<Record>) -> Vec<Vec<Record>> {
-    let (mut done, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
+pub fn batches(records: Vec<KeyRecord>) -> Vec<Vec<KeyRecord>> {
+    let (mut batches, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
     for record in records {
         let size = record.key.0.len() + record.value.len();
         if batch.len() == BATCH_KEYS || (bytes + size > BATCH_BYTES && !batch.is_empty()) {
-            done.push(std::mem::take(&mut batch));
+            batches.push(std::mem::take(&mut batch));
             bytes = 0;
         }
         bytes += size;
         batch.push(record);
     }
     if !batch.is_empty() {
-        done.push(batch);
+        batches.push(batch);
     }
-    done
+    batches
 }
 
 /// The records of a part of a kept file.
 ///
 /// # Errors
 /// It is not what [`PartWriter`] made.
-pub fn records_of(part: &str) -> Result<Vec<Record>, ImportError> {
+pub fn parse_part(part: &str) -> Result<Vec<KeyRecord>, ImportError> {
     part.lines().zip(1..).map(|(line, number)| stored_record(line, number)).collect()
 }
 
 /// Writes records as parts of a kept file: whole lines of NDJSON.
 pub struct PartWriter {
-    writer: Writer<Vec<u8>>,
+    writer: KeyFileWriter<Vec<u8>>,
     bytes: u64,
     prefix: Option<Key>,
 }
@@ -56,7 +56,7 @@ impl PartWriter {
     /// None that memory can have.
     pub fn new() -> Result<Self, ExportError> {
         Ok(Self {
-            writer: Writer::new(Vec::new(), FileFormat::Ndjson, EtcdctlHeader::default())?,
+            writer: KeyFileWriter::new(Vec::new(), FileFormat::Ndjson, EtcdctlHeader::default())?,
             bytes: 0,
             prefix: None,
         })
@@ -66,21 +66,21 @@ impl PartWriter {
     ///
     /// # Errors
     /// None that memory can have.
-    pub fn record(&mut self, record: &Record) -> Result<Option<String>, ExportError> {
-        self.writer.record(record)?;
+    pub fn write_record(&mut self, record: &KeyRecord) -> Result<Option<String>, ExportError> {
+        self.writer.write_record(record)?;
         match &mut self.prefix {
             None => self.prefix = Some(record.key.clone()),
             Some(prefix) => {
-                let same = prefix.0.iter().zip(&record.key.0).take_while(|(one, other)| one == other).count();
-                prefix.0.truncate(same);
+                let common_length = prefix.0.iter().zip(&record.key.0).take_while(|(a, b)| a == b).count();
+                prefix.0.truncate(common_length);
             }
         }
-        Ok((self.writer.out().len() >= PART_BYTES).then(|| self.part()))
+        Ok((self.writer.output_mut().len() >= PART_BYTES).then(|| self.take_part()))
     }
 
     /// The last part; none when it would be empty.
-    pub fn rest(&mut self) -> Option<String> {
-        (!self.writer.out().is_empty()).then(|| self.part())
+    pub fn take_last_part(&mut self) -> Option<String> {
+        (!self.writer.output_mut().is_empty()).then(|| self.take_part())
     }
 
     /// Bytes of all parts that were taken.
@@ -95,11 +95,11 @@ impl PartWriter {
 
     /// Records that were written.
     pub fn keys(&self) -> u64 {
-        self.writer.written()
+        self.writer.records_written()
     }
 
-    fn part(&mut self) -> String {
-        let part = std::mem::take(self.writer.out());
+    fn take_part(&mut self) -> String {
+        let part = std::mem::take(self.writer.output_mut());
         self.bytes += part.len() as u64;
         String::from_utf8_lossy(&part).into_owned()
     }
@@ -109,123 +109,131 @@ impl PartWriter {
 ///
 /// # Errors
 /// [`EtcdError`].
-pub async fn found(
+pub async fn read_existing(
     client: &MemberClient,
-    records: &[Record],
+    records: &[KeyRecord],
     deadline: Duration,
 ) -> Result<BTreeMap<Vec<u8>, Pair>, EtcdError> {
     let keys: Vec<&[u8]> = records.iter().map(|record| record.key.as_bytes()).collect();
-    let mut found = BTreeMap::new();
-    let mut each = keys.len().max(1);
-    let mut at = 0;
-    while at < keys.len() {
-        let some = &keys[at..(at + each).min(keys.len())];
-        match client.each(some, deadline).await {
+    let mut existing = BTreeMap::new();
+    let mut batch_size = keys.len().max(1);
+    let mut offset = 0;
+    while offset < keys.len() {
+        let batch = &keys[offset..(offset + batch_size).min(keys.len())];
+        match client.get_many(batch, deadline).await {
             Ok(pairs) => {
-                found.extend(pairs.into_iter().map(|pair| (pair.key.clone(), pair)));
-                at += some.len();
+                existing.extend(pairs.into_iter().map(|pair| (pair.key.clone(), pair)));
+                offset += batch.len();
             }
-            Err(error) => each = less(each, &error).ok_or(error)?,
+            Err(error) => batch_size = reduced_limit(batch_size, &error).ok_or(error)?,
         }
     }
-    Ok(found)
+    Ok(existing)
 }
 
 /// What an import in `mode` does with `record`, where `there` is what the cluster has under its key. What changed after
 /// `revision` stays as it is.
-pub fn decide(mode: ImportMode, record: &Record, there: Option<&Pair>, revision: Option<u64>) -> ImportWhat {
-    let Some(there) = there else {
+pub fn decide(mode: ImportMode, record: &KeyRecord, existing: Option<&Pair>, revision: Option<u64>) -> ImportAction {
+    let Some(existing) = existing else {
         let deleted_since = mode == ImportMode::OnlyIfUnchanged && record.mod_revision.is_some();
-        return if deleted_since { ImportWhat::Skip } else { ImportWhat::Add };
+        return if deleted_since { ImportAction::Skip } else { ImportAction::Add };
     };
-    if there.value == record.value {
-        return ImportWhat::Same;
+    if existing.value == record.value {
+        return ImportAction::Same;
     }
-    let seen = u64::try_from(there.mod_revision).unwrap_or_default();
-    let replaced = match mode {
+    let mod_revision = u64::try_from(existing.mod_revision).unwrap_or_default();
+    let may_replace = match mode {
         ImportMode::Skip => false,
         ImportMode::Overwrite => true,
-        ImportMode::OnlyIfUnchanged => record.mod_revision.is_some_and(|known| known.0 == seen),
+        ImportMode::OnlyIfUnchanged => record.mod_revision.is_some_and(|expected| expected.0 == mod_revision),
     };
-    if replaced && revision.is_none_or(|revision| seen <= revision) { ImportWhat::Change } else { ImportWhat::Skip }
+    if may_replace && revision.is_none_or(|revision| mod_revision <= revision) {
+        ImportAction::Change
+    } else {
+        ImportAction::Skip
+    }
 }
 
 /// Whether a key changed after a revision.
 pub fn changed_after(pair: &Pair, revision: u64) -> bool {
-    u64::try_from(pair.mod_revision).is_ok_and(|changed| changed > revision)
+    u64::try_from(pair.mod_revision).is_ok_and(|mod_revision| mod_revision > revision)
 }
 
 /// The record of a key as it is copied: with another beginning, and then without lease and revisions, which mean nothing
 /// elsewhere.
-pub fn renamed(pair: Pair, prefix: &Key, to: Option<&Key>) -> Record {
-    let record = Record::from(pair);
+pub fn record_with_prefix(pair: Pair, prefix: &Key, to: Option<&Key>) -> KeyRecord {
+    let record = KeyRecord::from(pair);
     match to {
         None => record,
         Some(to) => {
-            let rest = record.key.0.get(prefix.0.len()..).unwrap_or_default();
-            Record { key: Key([to.as_bytes(), rest].concat()), value: record.value, ..Record::default() }
+            let suffix = record.key.0.get(prefix.0.len()..).unwrap_or_default();
+            KeyRecord { key: Key([to.as_bytes(), suffix].concat()), value: record.value, ..KeyRecord::default() }
         }
     }
 }
 
 /// Why a record cannot be written to any cluster; none if it can.
-pub fn unfit(record: &Record) -> Option<String> {
+pub fn invalid_reason(record: &KeyRecord) -> Option<String> {
     if record.key.is_empty() {
         return Some("the key is empty, which etcd does not allow".into());
     }
     let length = record.key.0.len();
-    (length > KEY_MAX).then(|| format!("the key is {length} bytes long; the limit is {KEY_MAX}"))
+    (length > MAX_KEY_BYTES).then(|| format!("the key is {length} bytes long; the limit is {MAX_KEY_BYTES}"))
 }
 
 /// Describes a record that exceeds etcd's default request size. Only etcd knows the actual limit.
-pub fn oversized(record: &Record) -> Option<String> {
-    (record.key.0.len() + record.value.len() > DEFAULT_VALUE_MAX)
+pub fn oversized(record: &KeyRecord) -> Option<String> {
+    (record.key.0.len() + record.value.len() > DEFAULT_MAX_VALUE_BYTES)
         .then(|| format!("the value has {} bytes, which exceeds etcd's default request size", record.value.len()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::wide::Wide;
+    use quorate_domain::json_u64::JsonU64;
 
-    fn record(value: &str, mod_revision: Option<u64>) -> Record {
-        let mod_revision = mod_revision.map(Wide);
-        Record { key: Key::raw("a"), value: value.into(), mod_revision, ..Record::default() }
+    fn record(value: &str, mod_revision: Option<u64>) -> KeyRecord {
+        let mod_revision = mod_revision.map(JsonU64);
+        KeyRecord { key: Key::raw("a"), value: value.into(), mod_revision, ..KeyRecord::default() }
     }
 
-    fn there(value: &str, mod_revision: i64) -> Pair {
+    fn existing(value: &str, mod_revision: i64) -> Pair {
         Pair { key: b"a".to_vec(), value: value.into(), mod_revision, ..Pair::default() }
     }
 
     #[test]
-    fn each_mode_does_what_it_says_with_a_key_that_is_there() {
+    fn each_import_mode_handles_existing_keys() {
         use ImportMode::{OnlyIfUnchanged, Overwrite, Skip};
-        let what = |mode, known| decide(mode, &record("new", known), Some(&there("old", 5)), None);
-        assert_eq!(what(Skip, Some(5)), ImportWhat::Skip);
-        assert_eq!(what(Overwrite, None), ImportWhat::Change);
-        assert_eq!(what(OnlyIfUnchanged, Some(5)), ImportWhat::Change);
-        assert_eq!(what(OnlyIfUnchanged, Some(4)), ImportWhat::Skip);
-        assert_eq!(what(OnlyIfUnchanged, None), ImportWhat::Skip, "a file without revisions says nothing of it");
+        let decision =
+            |mode, file_revision| decide(mode, &record("new", file_revision), Some(&existing("old", 5)), None);
+        assert_eq!(decision(Skip, Some(5)), ImportAction::Skip);
+        assert_eq!(decision(Overwrite, None), ImportAction::Change);
+        assert_eq!(decision(OnlyIfUnchanged, Some(5)), ImportAction::Change);
+        assert_eq!(decision(OnlyIfUnchanged, Some(4)), ImportAction::Skip);
+        assert_eq!(decision(OnlyIfUnchanged, None), ImportAction::Skip, "a file without revisions says nothing of it");
         for mode in ImportMode::ALL {
-            assert_eq!(decide(mode, &record("new", None), None, Some(1)), ImportWhat::Add);
-            assert_eq!(decide(mode, &record("old", None), Some(&there("old", 5)), Some(1)), ImportWhat::Same);
+            assert_eq!(decide(mode, &record("new", None), None, Some(1)), ImportAction::Add);
+            assert_eq!(decide(mode, &record("old", None), Some(&existing("old", 5)), Some(1)), ImportAction::Same);
         }
-        let gone = |mode| decide(mode, &record("new", Some(5)), None, None);
-        assert_eq!((gone(Overwrite), gone(OnlyIfUnchanged)), (ImportWhat::Add, ImportWhat::Skip));
+        let for_deleted_key = |mode| decide(mode, &record("new", Some(5)), None, None);
+        assert_eq!(
+            (for_deleted_key(Overwrite), for_deleted_key(OnlyIfUnchanged)),
+            (ImportAction::Add, ImportAction::Skip)
+        );
     }
 
     #[test]
-    fn what_somebody_wrote_after_the_review_stays() {
-        let what =
-            |revision| decide(ImportMode::Overwrite, &record("new", None), Some(&there("old", 5)), Some(revision));
-        assert_eq!((what(5), what(4)), (ImportWhat::Change, ImportWhat::Skip));
+    fn key_changed_after_the_review_is_skipped() {
+        let decision =
+            |revision| decide(ImportMode::Overwrite, &record("new", None), Some(&existing("old", 5)), Some(revision));
+        assert_eq!((decision(5), decision(4)), (ImportAction::Change, ImportAction::Skip));
     }
 
     #[test]
-    fn a_batch_fits_into_a_transaction_and_no_record_is_lost() {
-        let many: Vec<Record> = (0..250).map(|_| record("x", None)).collect();
+    fn batches_fit_in_a_transaction_and_keep_all_records() {
+        let many: Vec<KeyRecord> = (0..250).map(|_| record("x", None)).collect();
         assert_eq!(batches(many).iter().map(Vec::len).collect::<Vec<_>>(), [100, 100, 50]);
-        let large = || Record { value: vec![0; BATCH_BYTES], ..record("", None) };
+        let large = || KeyRecord { value: vec![0; BATCH_BYTES], ..record("", None) };
         let sizes: Vec<usize> =
             batches(vec![record("x", None), large(), large(), record("x", None)]).iter().map(Vec::len).collect();
         assert_eq!(sizes, [1, 1, 1, 1]);
@@ -233,26 +241,26 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_whole_lines_that_give_the_records_back() {
-        let records: Vec<Record> = (0u8..5)
-            .map(|n| Record { key: Key(vec![b'/', n, 0xff]), value: vec![n; 600 << 10], ..Record::default() })
+    fn parts_end_at_line_boundaries_and_round_trip() {
+        let records: Vec<KeyRecord> = (0u8..5)
+            .map(|n| KeyRecord { key: Key(vec![b'/', n, 0xff]), value: vec![n; 600 << 10], ..KeyRecord::default() })
             .collect();
         let mut writer = PartWriter::new().expect("memory");
         let mut parts: Vec<String> =
-            records.iter().filter_map(|record| writer.record(record).expect("memory")).collect();
-        parts.extend(writer.rest());
-        assert!(parts.len() > 1 && writer.rest().is_none());
+            records.iter().filter_map(|record| writer.write_record(record).expect("memory")).collect();
+        parts.extend(writer.take_last_part());
+        assert!(parts.len() > 1 && writer.take_last_part().is_none());
         assert_eq!((writer.keys(), writer.bytes()), (5, parts.iter().map(|part| part.len() as u64).sum()));
-        let back: Vec<Record> = parts.iter().flat_map(|part| records_of(part).expect("readable")).collect();
-        assert!(back == records);
+        let parsed: Vec<KeyRecord> = parts.iter().flat_map(|part| parse_part(part).expect("readable")).collect();
+        assert!(parsed == records);
     }
 
     #[test]
-    fn a_file_knows_what_all_of_its_keys_start_with() {
+    fn part_writer_tracks_the_common_prefix() {
         let prefix_of = |keys: &[&str]| {
             let mut writer = PartWriter::new().expect("memory");
             for key in keys {
-                writer.record(&Record { key: Key::raw(key), ..Record::default() }).expect("memory");
+                writer.write_record(&KeyRecord { key: Key::raw(key), ..KeyRecord::default() }).expect("memory");
             }
             writer.prefix().to_string()
         };
@@ -264,32 +272,32 @@ mod tests {
     }
 
     #[test]
-    fn a_part_keeps_the_line_where_a_record_stood() {
+    fn part_keeps_the_source_line_of_a_record() {
         let mut writer = PartWriter::new().expect("memory");
-        let record = Record { line: Some(Wide(17)), ..record("x", None) };
-        assert!(writer.record(&record).expect("memory").is_none());
-        let part = writer.rest().expect("a part");
-        assert!(records_of(&part).expect("readable") == [record]);
+        let record = KeyRecord { line: Some(JsonU64(17)), ..record("x", None) };
+        assert!(writer.write_record(&record).expect("memory").is_none());
+        let part = writer.take_last_part().expect("a part");
+        assert!(parse_part(&part).expect("readable") == [record]);
     }
 
     #[test]
-    fn a_copy_has_another_beginning_and_no_lease_or_revision_of_where_it_came_from() {
-        let pair = || Pair { key: b"/a/x".to_vec(), lease: 9, ..there("v", 7) };
-        let copy = renamed(pair(), &Key::raw("/a/"), Some(&Key::raw("/b/c/")));
-        assert!(copy == Record { key: Key::raw("/b/c/x"), value: b"v".to_vec(), ..Record::default() });
-        assert!(renamed(pair(), &Key::raw("/a/"), None) == Record::from(pair()));
+    fn copy_replaces_the_prefix_and_drops_lease_and_revisions() {
+        let pair = || Pair { key: b"/a/x".to_vec(), lease: 9, ..existing("v", 7) };
+        let copy = record_with_prefix(pair(), &Key::raw("/a/"), Some(&Key::raw("/b/c/")));
+        assert!(copy == KeyRecord { key: Key::raw("/b/c/x"), value: b"v".to_vec(), ..KeyRecord::default() });
+        assert!(record_with_prefix(pair(), &Key::raw("/a/"), None) == KeyRecord::from(pair()));
     }
 
     #[test]
-    fn what_etcd_would_refuse_is_told_without_the_value() {
-        assert_eq!(unfit(&record("x", None)), None);
-        assert!(unfit(&Record::default()).is_some_and(|why| why.contains("empty")));
+    fn empty_key_is_invalid() {
+        assert_eq!(invalid_reason(&record("x", None)), None);
+        assert!(invalid_reason(&KeyRecord::default()).is_some_and(|reason| reason.contains("empty")));
     }
 
     #[test]
     fn a_value_above_the_default_request_size_is_only_a_warning() {
-        let large = Record { value: vec![b'x'; DEFAULT_VALUE_MAX], ..record("", None) };
-        assert_eq!((unfit(&large), oversized(&record("x", None))), (None, None));
+        let large = KeyRecord { value: vec![b'x'; DEFAULT_MAX_VALUE_BYTES], ..record("", None) };
+        assert_eq!((invalid_reason(&large), oversized(&record("x", None))), (None, None));
         assert!(oversized(&large).is_some_and(|reason| reason.contains("1568768 bytes")));
     }
 }

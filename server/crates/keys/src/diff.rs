@@ -2,7 +2,7 @@
 //! said to be cut; whether bytes are the same is decided on all of them.
 
 use crate::{
-    forms::{PREVIEW, beginning, hex, hex_prefix, json, plain_text, unpack},
+    forms::{PREVIEW_BYTES, decompress, hex, hex_prefix, json, plain_text, truncate_text},
     kubernetes,
 };
 use quorate_domain::{
@@ -14,33 +14,33 @@ use similar::{ChangeTag, TextDiff};
 use std::time::Duration;
 
 /// Bytes of a side that are compared line by line.
-const SIDE: usize = PREVIEW;
+const MAX_SIDE_BYTES: usize = PREVIEW_BYTES;
 /// Bytes of a document that is compared field by field.
-const DOCUMENT: usize = 2 * 1024 * 1024;
+const MAX_JSON_BYTES: usize = 2 * 1024 * 1024;
 /// Lines that are shown.
-const LINES: usize = 10_000;
+const MAX_LINES: usize = 10_000;
 /// After this the difference is right, but not the smallest one.
-const PATIENCE: Duration = Duration::from_millis(500);
+const DIFF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How `to` differs from `from`. JSON on both sides is indented first; gzip on both sides is opened first; what is no
 /// text is compared as hex, and Kubernetes objects also as YAML.
 pub fn diff(from: &[u8], to: &[u8]) -> ValueDiff {
     let same = from == to;
-    let (old, new) = (unpack(from), unpack(to));
+    let (old, new) = (decompress(from), decompress(to));
     // Where one side is packed and the other is not, that is the difference to show.
-    let packed = old.gzip && new.gzip;
-    let (old_bytes, new_bytes) = if packed { (old.bytes.as_ref(), new.bytes.as_ref()) } else { (from, to) };
-    let cut_inside = packed && (old.cut || new.cut);
+    let both_gzip = old.gzip && new.gzip;
+    let (old_bytes, new_bytes) = if both_gzip { (old.bytes.as_ref(), new.bytes.as_ref()) } else { (from, to) };
+    let decompression_truncated = both_gzip && (old.truncated || new.truncated);
     let (mut same_json, old_text, new_text) = match (plain_text(old_bytes), plain_text(new_bytes)) {
         (Some(old), Some(new)) if json::is_document(old) && json::is_document(new) => {
-            (says_the_same(old, new), json::indented(old, SIDE), json::indented(new, SIDE))
+            (json_equivalent(old, new), json::indented(old, MAX_SIDE_BYTES), json::indented(new, MAX_SIDE_BYTES))
         }
-        (Some(old), Some(new)) => (false, lines_of(old), lines_of(new)),
-        _ => (false, hex_of(old_bytes), hex_of(new_bytes)),
+        (Some(old), Some(new)) => (false, truncated_text(old), truncated_text(new)),
+        _ => (false, truncated_hex(old_bytes), truncated_hex(new_bytes)),
     };
     same_json &= !same;
-    let (lines, cut) = bounded(&old_text, &new_text);
-    ValueDiff { lines, same, same_json, cut: cut || cut_inside, yaml: as_yaml(from, to) }
+    let (lines, truncated) = bounded_diff(&old_text, &new_text);
+    ValueDiff { lines, same, same_json, truncated: truncated || decompression_truncated, yaml: as_yaml(from, to) }
 }
 
 /// Compares YAML if each side is a Kubernetes object or empty, unless the YAML would hide that they differ.
@@ -50,30 +50,30 @@ fn as_yaml(from: &[u8], to: &[u8]) -> Option<YamlDiff> {
     if old == new && (from != to || old.is_empty()) {
         return None;
     }
-    let (lines, cut) = bounded(&lines_of(&old), &lines_of(&new));
-    Some(YamlDiff { lines, cut })
+    let (lines, truncated) = bounded_diff(&truncated_text(&old), &truncated_text(&new));
+    Some(YamlDiff { lines, truncated })
 }
 
 /// The first lines of the difference, and whether it or one of the texts was truncated.
-fn bounded(old: &(String, bool), new: &(String, bool)) -> (Vec<DiffLine>, bool) {
-    let mut lines = lines(&old.0, &new.0);
-    let cut = old.1 || new.1 || lines.len() > LINES;
-    lines.truncate(LINES);
-    (lines, cut)
+fn bounded_diff(old: &(String, bool), new: &(String, bool)) -> (Vec<DiffLine>, bool) {
+    let mut lines = diff_lines(&old.0, &new.0);
+    let truncated = old.1 || new.1 || lines.len() > MAX_LINES;
+    lines.truncate(MAX_LINES);
+    (lines, truncated)
 }
 
-fn lines_of(text: &str) -> (String, bool) {
-    let kept = beginning(text, SIDE);
-    (kept.to_owned(), kept.len() < text.len())
+fn truncated_text(text: &str) -> (String, bool) {
+    let shown = truncate_text(text, MAX_SIDE_BYTES);
+    (shown.to_owned(), shown.len() < text.len())
 }
 
-fn hex_of(bytes: &[u8]) -> (String, bool) {
-    let kept = hex_prefix(bytes, SIDE);
-    (hex(kept), kept.len() < bytes.len())
+fn truncated_hex(bytes: &[u8]) -> (String, bool) {
+    let shown = hex_prefix(bytes, MAX_SIDE_BYTES);
+    (hex(shown), shown.len() < bytes.len())
 }
 
-fn lines(old: &str, new: &str) -> Vec<DiffLine> {
-    let diff = TextDiff::configure().timeout(PATIENCE).diff_lines(old, new);
+fn diff_lines(old: &str, new: &str) -> Vec<DiffLine> {
+    let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(old, new);
     let mut lines = Vec::new();
     for change in diff.iter_all_changes() {
         let tag = match change.tag() {
@@ -95,61 +95,61 @@ fn lines(old: &str, new: &str) -> Vec<DiffLine> {
 
 /// Whether two JSON documents say the same: fields in any order, strings however they are escaped, numbers as they are
 /// written (`1.0` is not `1`: whoever reads them may tell them apart), repeated fields in their order.
-fn says_the_same(old: &str, new: &str) -> bool {
-    old.len() <= DOCUMENT && new.len() <= DOCUMENT && fingerprint(old) == fingerprint(new)
+fn json_equivalent(old: &str, new: &str) -> bool {
+    old.len() <= MAX_JSON_BYTES && new.len() <= MAX_JSON_BYTES && fingerprint(old) == fingerprint(new)
 }
 
-type Print = [u8; 32];
+type Fingerprint = [u8; 32];
 
 /// An object or array that is being gone through.
-struct Open {
-    object: bool,
+struct OpenCollection {
+    is_object: bool,
     /// The name of the field whose value comes next.
-    name: Option<Print>,
-    inside: Vec<(Print, Print)>,
+    name: Option<Fingerprint>,
+    children: Vec<(Fingerprint, Fingerprint)>,
 }
 
 /// A hash over what a JSON document says.
-fn fingerprint(text: &str) -> Print {
-    let mut open: Vec<Open> = Vec::new();
-    let mut root = Print::default();
+fn fingerprint(text: &str) -> Fingerprint {
+    let mut open: Vec<OpenCollection> = Vec::new();
+    let mut root = Fingerprint::default();
     for token in json::tokens(text) {
-        let done = match token {
+        let hash = match token {
             json::Token::Open(bracket) => {
-                open.push(Open { object: bracket == '{', name: None, inside: Vec::new() });
+                open.push(OpenCollection { is_object: bracket == '{', name: None, children: Vec::new() });
                 continue;
             }
             json::Token::Close(_) => {
                 let Some(closed) = open.pop() else { continue };
-                collection(closed)
+                collection_fingerprint(closed)
             }
-            json::Token::Scalar(scalar) => scalar_print(scalar),
+            json::Token::Scalar(scalar) => scalar_fingerprint(scalar),
             json::Token::Colon | json::Token::Comma => continue,
         };
         match open.last_mut() {
-            None => root = done,
-            Some(around) if around.object && around.name.is_none() => around.name = Some(done),
-            Some(around) => around.inside.push((around.name.take().unwrap_or_default(), done)),
+            None => root = hash,
+            Some(parent) if parent.is_object && parent.name.is_none() => parent.name = Some(hash),
+            Some(parent) => parent.children.push((parent.name.take().unwrap_or_default(), hash)),
         }
     }
     root
 }
 
-fn collection(mut closed: Open) -> Print {
-    if closed.object {
+fn collection_fingerprint(mut closed: OpenCollection) -> Fingerprint {
+    if closed.is_object {
         // By name only, and stable: of repeated fields the last one counts for most readers.
-        closed.inside.sort_by_key(|(name, _)| *name);
+        closed.children.sort_by_key(|(name, _)| *name);
     }
     let mut hash = Sha256::new();
-    hash.update(if closed.object { b"{" } else { b"[" });
-    for (name, value) in &closed.inside {
+    hash.update(if closed.is_object { b"{" } else { b"[" });
+    for (name, value) in &closed.children {
         hash.update(name);
         hash.update(value);
     }
     hash.finalize().into()
 }
 
-fn scalar_print(scalar: &str) -> Print {
+fn scalar_fingerprint(scalar: &str) -> Fingerprint {
     let mut hash = Sha256::new();
     match serde_json::from_str::<String>(scalar) {
         Ok(text) => {
@@ -180,18 +180,18 @@ mod tests {
 
     #[test]
     fn json_is_compared_field_by_field() {
-        let found = diff(br#"{"a":1,"b":[1,2]}"#, br#"{"a":1,"b":[1,3]}"#);
-        assert_eq!(changed(&found), ["-    2", "+    3"]);
-        assert!(!found.same && !found.same_json && !found.cut);
+        let result = diff(br#"{"a":1,"b":[1,2]}"#, br#"{"a":1,"b":[1,3]}"#);
+        assert_eq!(changed(&result), ["-    2", "+    3"]);
+        assert!(!result.same && !result.same_json && !result.truncated);
     }
 
     #[test]
-    fn json_in_another_order_says_the_same() {
-        let found = diff(
+    fn json_with_reordered_fields_is_equivalent() {
+        let result = diff(
             br#"{"a":18446744073709551615,"b":{"x":[],"y":"\u0041"}}"#,
             br#"{"b":{"y":"A","x":[ ]},"a":18446744073709551615}"#,
         );
-        assert!(found.same_json && !found.same);
+        assert!(result.same_json && !result.same);
     }
 
     #[test]
@@ -205,38 +205,38 @@ mod tests {
 
     #[test]
     fn bytes_are_compared_as_hex() {
-        let found = diff(b"\xff\x00", b"\xff\x01");
-        let sides = changed(&found);
+        let result = diff(b"\xff\x00", b"\xff\x01");
+        let sides = changed(&result);
         assert!(sides[0].starts_with("-00000000  ff 00") && sides[1].starts_with("+00000000  ff 01"), "{sides:?}");
     }
 
     #[test]
-    fn a_line_break_at_the_end_is_a_difference_that_is_seen() {
+    fn line_ending_changes_are_visible() {
         assert_eq!(changed(&diff(b"a", b"a\n")), ["-a", "-\\ No line break at the end", "+a"]);
         assert_eq!(changed(&diff(b"a\r\n", b"a\n")), ["-a␍", "+a"]);
     }
 
     #[test]
-    fn of_large_values_the_beginnings_are_compared() {
+    fn large_values_are_truncated_before_comparison() {
         let large = "line\n".repeat(100_000);
-        let found = diff(large.as_bytes(), format!("{large}more").as_bytes());
-        assert!(found.cut && !found.same);
-        assert_eq!(found.lines.len(), LINES);
+        let result = diff(large.as_bytes(), format!("{large}more").as_bytes());
+        assert!(result.truncated && !result.same);
+        assert_eq!(result.lines.len(), MAX_LINES);
     }
 
     proptest! {
         #[test]
         fn any_bytes_can_be_compared(from in proptest::collection::vec(any::<u8>(), 0..200), to in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let found = diff(&from, &to);
-            prop_assert_eq!(found.same, from == to);
-            prop_assert!(found.same || found.same_json || !changed(&found).is_empty());
+            let result = diff(&from, &to);
+            prop_assert_eq!(result.same, from == to);
+            prop_assert!(result.same || result.same_json || !changed(&result).is_empty());
             prop_assert!(changed(&diff(&from, &from)).is_empty());
         }
 
         #[test]
         fn any_texts_can_be_compared(from in "[\\[\\]{}\",:0-9a\n]{0,40}", to in "[\\[\\]{}\",:0-9a\n]{0,40}") {
-            let found = diff(from.as_bytes(), to.as_bytes());
-            prop_assert_eq!(found.same, from == to);
+            let result = diff(from.as_bytes(), to.as_bytes());
+            prop_assert_eq!(result.same, from == to);
         }
     }
 }

@@ -16,9 +16,9 @@ mod yaml;
 
 pub(crate) use entry::stored_record;
 pub use read::read;
-pub use write::{EtcdctlHeader, ExportError, Writer};
+pub use write::{EtcdctlHeader, ExportError, KeyFileWriter};
 
-use quorate_domain::{ids::LeaseId, keys::Key, wide::Wide};
+use quorate_domain::{ids::LeaseId, json_u64::JsonU64, keys::Key};
 use quorate_etcd::Pair;
 use std::{fmt, io, str::FromStr};
 
@@ -85,7 +85,7 @@ impl FromStr for FileFormat {
 
 /// A key in a file. Has no `Debug`: it holds a value.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub struct Record {
+pub struct KeyRecord {
     /// The key.
     pub key: Key,
     /// Its value.
@@ -93,25 +93,25 @@ pub struct Record {
     /// The lease it had.
     pub lease: Option<LeaseId>,
     /// The revision that made it, where the file tells it.
-    pub create_revision: Option<Wide>,
+    pub create_revision: Option<JsonU64>,
     /// The revision that changed it last, where the file tells it.
-    pub mod_revision: Option<Wide>,
+    pub mod_revision: Option<JsonU64>,
     /// How often it was written, where the file tells it.
-    pub version: Option<Wide>,
+    pub version: Option<JsonU64>,
     /// The line where it began in the file that was uploaded; only files that the console keeps tell it.
-    pub line: Option<Wide>,
+    pub line: Option<JsonU64>,
 }
 
-impl From<Pair> for Record {
+impl From<Pair> for KeyRecord {
     fn from(pair: Pair) -> Self {
-        let known = |number: i64| u64::try_from(number).ok().filter(|number| *number > 0).map(Wide);
+        let positive = |number: i64| u64::try_from(number).ok().filter(|number| *number > 0).map(JsonU64);
         Self {
             key: Key(pair.key),
             value: pair.value,
             lease: (pair.lease != 0).then(|| LeaseId(pair.lease.cast_unsigned())),
-            create_revision: known(pair.create_revision),
-            mod_revision: known(pair.mod_revision),
-            version: known(pair.version),
+            create_revision: positive(pair.create_revision),
+            mod_revision: positive(pair.mod_revision),
+            version: positive(pair.version),
             line: None,
         }
     }

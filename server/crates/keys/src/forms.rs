@@ -4,76 +4,76 @@
 //! `kubernetes`'.
 
 mod check;
+mod excerpt;
+mod gzip;
 mod hex;
 pub(crate) mod json;
-mod line;
-mod packed;
 mod tree;
 pub(crate) mod yaml;
 
 pub use check::check;
-pub use line::{excerpt, preview};
+pub use excerpt::{excerpt, preview};
 
+pub(crate) use gzip::decompress;
 pub(crate) use hex::{hex, prefix_for as hex_prefix};
-pub(crate) use packed::unpack;
 
 use crate::kubernetes;
 use base64::Engine as _;
-use quorate_domain::keys::{Form, LineEnding, ValueView};
+use quorate_domain::keys::{LineEnding, ValueFormat, ValueView};
 
 /// Bytes of text that a first look shows.
-pub const PREVIEW: usize = 256 * 1024;
+pub const PREVIEW_BYTES: usize = 256 * 1024;
 /// Bytes of text that are shown when all is asked for; the rest is for a download.
-pub const MOST: usize = 16 * 1024 * 1024;
+pub const FULL_VIEW_BYTES: usize = 16 * 1024 * 1024;
 /// Lines that a tree has at most.
-pub const TREE_LINES: usize = 5000;
+pub const MAX_TREE_LINES: usize = 5000;
 
 /// A masked view, unmasked: what `value` looks like, in the form that is asked for where it applies, else as it is detected. A
 /// first look is 256 KiB of text; with `all` it is 16 MiB. A tree has at most 5000 lines.
-pub fn show(masked: ValueView, value: &[u8], asked: Option<Form>, all: bool) -> ValueView {
-    let unpacked = unpack(value);
-    let inner = unpacked.bytes.as_ref();
-    let text = text_of(inner, unpacked.cut);
+pub fn render(masked: ValueView, value: &[u8], requested: Option<ValueFormat>, full_view: bool) -> ValueView {
+    let decompressed = decompress(value);
+    let inner = decompressed.bytes.as_ref();
+    let text = text_of(inner, decompressed.truncated);
     let (detected, mut forms) = detect(inner, text);
     // Offered but never detected, because API clients rely on hex as the default.
     let decoded = kubernetes::yaml(value);
     if decoded.is_some() {
-        forms.insert(0, Form::Yaml);
+        forms.insert(0, ValueFormat::Yaml);
     }
-    let form = asked.filter(|form| forms.contains(form)).unwrap_or(detected);
-    let most = if all { MOST } else { PREVIEW };
+    let form = requested.filter(|form| forms.contains(form)).unwrap_or(detected);
+    let max_bytes = if full_view { FULL_VIEW_BYTES } else { PREVIEW_BYTES };
     let mut tree = Vec::new();
-    let (shown, cut) = match form {
-        Form::Json => json::indented(text, most),
-        Form::Tree => {
-            let cut;
-            (tree, cut) = tree::lines(text, TREE_LINES, most);
-            (String::new(), cut)
+    let (rendered, truncated) = match form {
+        ValueFormat::Json => json::indented(text, max_bytes),
+        ValueFormat::Tree => {
+            let truncated;
+            (tree, truncated) = tree::lines(text, MAX_TREE_LINES, max_bytes);
+            (String::new(), truncated)
         }
-        Form::Text | Form::Yaml => {
-            let text = decoded.as_deref().filter(|_| form == Form::Yaml).unwrap_or(text);
-            let kept = beginning(text, most);
-            (kept.to_owned(), kept.len() < text.len())
+        ValueFormat::Text | ValueFormat::Yaml => {
+            let text = decoded.as_deref().filter(|_| form == ValueFormat::Yaml).unwrap_or(text);
+            let visible = truncate_text(text, max_bytes);
+            (visible.to_owned(), visible.len() < text.len())
         }
-        Form::Hex => {
-            let kept = hex_prefix(inner, most);
-            (hex(kept), kept.len() < inner.len())
+        ValueFormat::Hex => {
+            let visible = hex_prefix(inner, max_bytes);
+            (hex(visible), visible.len() < inner.len())
         }
-        Form::Base64 => {
-            let kept = &value[..value.len().min(most / 4 * 3)];
-            (base64::engine::general_purpose::STANDARD.encode(kept), kept.len() < value.len())
+        ValueFormat::Base64 => {
+            let visible = &value[..value.len().min(max_bytes / 4 * 3)];
+            (base64::engine::general_purpose::STANDARD.encode(visible), visible.len() < value.len())
         }
     };
     // What is stored is whole, however much of what is inside was unpacked.
-    let cut = cut || (unpacked.cut && form != Form::Base64);
+    let truncated = truncated || (decompressed.truncated && form != ValueFormat::Base64);
     ValueView {
         detected,
         forms,
         form,
-        text: shown,
+        text: rendered,
         tree,
-        cut,
-        gzip: unpacked.gzip,
+        truncated,
+        gzip: decompressed.gzip,
         is_text: is_editable(value),
         masked: false,
         kubernetes: kubernetes::object(inner),
@@ -82,25 +82,25 @@ pub fn show(masked: ValueView, value: &[u8], asked: Option<Form>, all: bool) -> 
 }
 
 /// What bytes look like, and the forms that apply to them; `text` is empty where they are no UTF-8.
-fn detect(bytes: &[u8], text: &str) -> (Form, Vec<Form>) {
+fn detect(bytes: &[u8], text: &str) -> (ValueFormat, Vec<ValueFormat>) {
     if !bytes.is_empty() && text.is_empty() {
-        return (Form::Hex, vec![Form::Hex, Form::Base64]);
+        return (ValueFormat::Hex, vec![ValueFormat::Hex, ValueFormat::Base64]);
     }
-    let (detected, more): (_, &[Form]) = if json::is_document(text) {
-        (Form::Json, &[Form::Json, Form::Tree])
+    let (detected, structured): (_, &[ValueFormat]) = if json::is_document(text) {
+        (ValueFormat::Json, &[ValueFormat::Json, ValueFormat::Tree])
     } else if yaml::is_document(text) {
-        (Form::Yaml, &[Form::Yaml])
+        (ValueFormat::Yaml, &[ValueFormat::Yaml])
     } else {
-        (if is_plain(text) { Form::Text } else { Form::Hex }, &[])
+        (if is_plain(text) { ValueFormat::Text } else { ValueFormat::Hex }, &[])
     };
-    (detected, [&[Form::Text], more, &[Form::Hex, Form::Base64]].concat())
+    (detected, [&[ValueFormat::Text], structured, &[ValueFormat::Hex, ValueFormat::Base64]].concat())
 }
 
 /// The bytes as text, or nothing. What was cut may end inside of a character, which is left out then.
-fn text_of(bytes: &[u8], cut: bool) -> &str {
+fn text_of(bytes: &[u8], truncated: bool) -> &str {
     match std::str::from_utf8(bytes) {
         Ok(text) => text,
-        Err(error) if cut && error.error_len().is_none() => {
+        Err(error) if truncated && error.error_len().is_none() => {
             std::str::from_utf8(&bytes[..error.valid_up_to()]).unwrap_or_default()
         }
         Err(_) => "",
@@ -119,12 +119,12 @@ pub(crate) fn plain_text(bytes: &[u8]) -> Option<&str> {
 
 /// Whether the editor can return the value byte for byte.
 fn is_editable(bytes: &[u8]) -> bool {
-    plain_text(bytes).and_then(LineEnding::of).is_some()
+    plain_text(bytes).and_then(LineEnding::detect).is_some()
 }
 
 /// At most `most` bytes from the beginning, whole characters.
-pub(crate) fn beginning(text: &str, most: usize) -> &str {
-    &text[..text.floor_char_boundary(most)]
+pub(crate) fn truncate_text(text: &str, max_bytes: usize) -> &str {
+    &text[..text.floor_char_boundary(max_bytes)]
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 use diffy::{ConflictStyle, IncompleteHunkStyle, MergeOptions};
 
 /// Lines of one side. Finding the smallest difference takes up to the square of it, while somebody waits.
-const MOST_LINES: usize = 10_000;
+const MAX_LINES: usize = 10_000;
 
 /// The text with both changes, and how many places are in conflict. Those stand between `<<<<<<< mine`, `=======` and
 /// `>>>>>>> theirs`. Texts of more than 10,000 lines are one conflict, unless only one side changed.
@@ -16,9 +16,9 @@ pub fn merge(base: &str, mine: &str, theirs: &str) -> (String, usize) {
     if mine == base {
         return (theirs.to_owned(), 0);
     }
-    if [base, mine, theirs].iter().any(|text| text.lines().nth(MOST_LINES).is_some()) {
-        let end = |text: &str| if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
-        let (after_mine, after_theirs) = (end(mine), end(theirs));
+    if [base, mine, theirs].iter().any(|text| text.lines().nth(MAX_LINES).is_some()) {
+        let missing_newline = |text: &str| if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
+        let (after_mine, after_theirs) = (missing_newline(mine), missing_newline(theirs));
         return (format!("<<<<<<< mine\n{mine}{after_mine}=======\n{theirs}{after_theirs}>>>>>>> theirs\n"), 1);
     }
     // Markers that no line of the texts can be mistaken for; they are made short afterwards.
@@ -30,17 +30,17 @@ pub fn merge(base: &str, mine: &str, theirs: &str) -> (String, usize) {
         .merge(base, mine, theirs);
     match merged {
         Ok(text) => (text, 0),
-        Err(text) => with_own_markers(&text, length),
+        Err(text) => shorten_markers(&text, length),
     }
 }
 
-fn with_own_markers(text: &str, length: usize) -> (String, usize) {
-    let [begin, between, end] = ['<', '=', '>'].map(|c| std::iter::repeat_n(c, length).collect::<String>());
+fn shorten_markers(text: &str, length: usize) -> (String, usize) {
+    let [begin, separator, end] = ['<', '=', '>'].map(|c| std::iter::repeat_n(c, length).collect::<String>());
     let mut conflicts = 0;
-    let own = |line: &str| -> Option<&'static str> {
+    let short_marker = |line: &str| -> Option<&'static str> {
         if line.starts_with(&begin) {
             Some("<<<<<<< mine\n")
-        } else if line.starts_with(&between) {
+        } else if line.starts_with(&separator) {
             Some("=======\n")
         } else {
             line.starts_with(&end).then_some(">>>>>>> theirs\n")
@@ -49,7 +49,7 @@ fn with_own_markers(text: &str, length: usize) -> (String, usize) {
     let mut merged = String::with_capacity(text.len());
     for line in text.split_inclusive('\n') {
         conflicts += usize::from(line.starts_with(&begin));
-        merged.push_str(own(line).unwrap_or(line));
+        merged.push_str(short_marker(line).unwrap_or(line));
     }
     (merged, conflicts)
 }
@@ -79,19 +79,19 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_one_line_are_a_conflict_with_both_in_it() {
+    fn changes_to_the_same_line_conflict() {
         let merged = merge("x: 1\n", "x: 2\n", "x: 3\n");
         assert_eq!(merged, ("<<<<<<< mine\nx: 2\n=======\nx: 3\n>>>>>>> theirs\n".into(), 1));
     }
 
     #[test]
-    fn markers_start_lines_where_a_text_has_no_line_break_at_its_end() {
+    fn markers_start_on_a_new_line_without_a_trailing_newline() {
         let merged = merge("1", "2", "3");
         assert_eq!(merged, ("<<<<<<< mine\n2\n=======\n3\n>>>>>>> theirs\n".into(), 1));
     }
 
     #[test]
-    fn lines_that_look_like_markers_are_lines() {
+    fn lines_that_look_like_markers_are_not_conflicts() {
         let text = "<<<<<<< ours\n=======\n>>>>>>> theirs\n";
         let (merged, conflicts) = merge("1\n", &format!("2\n{text}"), "3\n");
         assert_eq!(conflicts, 1);
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn very_long_texts_are_one_conflict() {
-        let long = "x\n".repeat(MOST_LINES + 1);
+        let long = "x\n".repeat(MAX_LINES + 1);
         let (merged, conflicts) = merge(&long, &format!("a\n{long}"), &format!("b\n{long}"));
         assert_eq!(conflicts, 1);
         assert!(merged.starts_with("<<<<<<< mine\na\n") && merged.contains("=======\nb\n"));
@@ -108,7 +108,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_side_that_changed_nothing_gives_way(base in "([ab<=>]{0,9}\n?){0,6}", other in "([ab<=>]{0,9}\n?){0,6}") {
+        fn unchanged_side_yields_to_the_changed_side(base in "([ab<=>]{0,9}\n?){0,6}", other in "([ab<=>]{0,9}\n?){0,6}") {
             prop_assert_eq!(merge(&base, &other, &base), (other.clone(), 0));
             prop_assert_eq!(merge(&base, &base, &other), (other, 0));
         }
@@ -117,7 +117,7 @@ mod tests {
         fn no_changed_line_is_lost(base in "([a-c]\n){0,8}", mine in "([a-d]\n){0,8}", theirs in "([a-e]\n){0,8}") {
             let (merged, _) = merge(&base, &mine, &theirs);
             for line in mine.lines().filter(|line| *line == "d").chain(theirs.lines().filter(|line| *line == "e")) {
-                prop_assert!(merged.lines().any(|kept| kept == line));
+                prop_assert!(merged.lines().any(|merged_line| merged_line == line));
             }
         }
     }

@@ -2,24 +2,24 @@
 //! one revision, or say that they do not; only visible ranges are asked for, in the order of keys; an answer has a limit
 //! that follows from the bytes of those before it. etcd counts the whole rest of a range for each answer, so there are few.
 
-mod ask;
 mod folders;
+mod range_client;
 mod search;
 
 pub use search::{scan_sizes, search_keys, search_values};
 
 use crate::{
     index::{meta_of, skip_after},
-    visible::{KeyRange, Visible, clip},
+    visible::{KeyRange, VisibleKeys, clip},
 };
-use ask::Asker;
-use quorate_domain::keys::{Key, KeyEntry, KeyQuery, PAGE_MAX};
+use quorate_domain::keys::{Key, KeyEntry, KeyQuery, MAX_PAGE_SIZE};
 use quorate_etcd::{EtcdError, MemberClient};
+use range_client::RangeClient;
 use std::time::Duration;
 
 /// A page from etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PagerPage {
+pub struct EtcdKeyPage {
     /// What is there.
     pub entries: Vec<KeyEntry>,
     /// `after` of the page that follows; none on the last one.
@@ -34,7 +34,7 @@ pub struct PagerPage {
 
 /// What is gathered of a page.
 #[derive(Default)]
-struct Page {
+struct PartialPage {
     entries: Vec<KeyEntry>,
     more: bool,
     /// Keys of the ranges that were begun at their beginning.
@@ -49,41 +49,46 @@ struct Page {
 pub async fn page(
     client: &MemberClient,
     query: &KeyQuery,
-    visible: &Visible,
+    visible: &VisibleKeys,
     deadline: Duration,
-) -> Result<PagerPage, EtcdError> {
+) -> Result<EtcdKeyPage, EtcdError> {
     let (prefix, separator) = (query.prefix.as_bytes(), query.separator.as_bytes());
     let revision = query.revision.map_or(0, |revision| i64::try_from(revision.0).unwrap_or(i64::MAX));
-    let mut asker = Asker::new(client, revision, deadline);
-    let mut ranges = visible.below(prefix);
-    let mut page = Page { keys: query.after.is_none().then_some(0), ..Page::default() };
+    let mut range_client = RangeClient::new(client, revision, deadline);
+    let mut ranges = visible.ranges_under(prefix);
+    let mut page = PartialPage { keys: query.after.is_none().then_some(0), ..PartialPage::default() };
     if let Some(after) = &query.after {
         ranges = match skip_after(after, prefix, separator) {
             Some(from) => ranges.iter().filter_map(|range| clip(range, &from, None)).collect(),
             None => Vec::new(),
         };
     }
-    let limit = query.limit.clamp(1, PAGE_MAX) as usize;
+    let limit = query.limit.clamp(1, MAX_PAGE_SIZE) as usize;
     if separator.is_empty() {
-        flat(&mut asker, &ranges, limit, &mut page).await?;
+        fill_flat(&mut range_client, &ranges, limit, &mut page).await?;
     } else {
-        folders::fill(&mut asker, &ranges, query, limit, &mut page).await?;
+        folders::fill(&mut range_client, &ranges, query, limit, &mut page).await?;
     }
     let next = if page.more { page.entries.last().map(|entry| entry.name.clone()) } else { None };
-    let Page { entries, keys, .. } = page;
-    Ok(PagerPage { entries, next, revision: asker.shown(), keys, note: asker.note() })
+    let PartialPage { entries, keys, .. } = page;
+    Ok(EtcdKeyPage { entries, next, revision: range_client.revision(), keys, note: range_client.note() })
 }
 
 /// Every key an entry.
-async fn flat(asker: &mut Asker<'_>, ranges: &[KeyRange], limit: usize, page: &mut Page) -> Result<(), EtcdError> {
-    for (at, range) in ranges.iter().enumerate() {
-        let room = limit - page.entries.len();
-        if room == 0 || (asker.is_late() && !page.entries.is_empty()) {
+async fn fill_flat(
+    range_client: &mut RangeClient<'_>,
+    ranges: &[KeyRange],
+    limit: usize,
+    page: &mut PartialPage,
+) -> Result<(), EtcdError> {
+    for (index, range) in ranges.iter().enumerate() {
+        let remaining = limit - page.entries.len();
+        if remaining == 0 || (range_client.is_past_soft_deadline() && !page.entries.is_empty()) {
             page.more = true;
             page.keys = None;
             return Ok(());
         }
-        let reply = asker.keys(range, room).await?;
+        let reply = range_client.keys(range, remaining).await?;
         page.keys = page.keys.map(|keys| keys + reply.count);
         page.entries.extend(reply.pairs.iter().map(|pair| KeyEntry {
             name: Key(pair.key.clone()),
@@ -92,7 +97,7 @@ async fn flat(asker: &mut Asker<'_>, ranges: &[KeyRange], limit: usize, page: &m
         }));
         if reply.more {
             page.more = true;
-            page.keys = page.keys.filter(|_| at + 1 == ranges.len());
+            page.keys = page.keys.filter(|_| index + 1 == ranges.len());
             return Ok(());
         }
     }

@@ -5,26 +5,26 @@
 
 use quorate_etcd::{
     EtcdError, MemberClient, Range, RangeEnd, RangeReply,
-    stride::{KeyRange, Size, Stride, less},
+    pager::{KeyRange, PageSize, RangePager, reduced_limit},
 };
 use std::time::Duration;
 
 /// Answers with values.
-const SIZE: Size = Size { bytes: 4 << 20, growth: 8, most: 10_000 };
+const PAGE_SIZE: PageSize = PageSize { bytes: 4 << 20, max_growth: 8, max_keys: 10_000 };
 
 /// A reading that is under way.
 #[derive(Clone, Debug)]
-pub struct Reader {
-    stride: Stride,
+pub struct RangeReader {
+    pager: RangePager,
     revision: i64,
     keys_only: bool,
 }
 
-impl Reader {
+impl RangeReader {
     /// Of `ranges`, at `revision`; without one, at that of the first answer.
     pub fn new(ranges: Vec<KeyRange>, revision: Option<u64>, keys_only: bool) -> Self {
         let revision = revision.map_or(0, |revision| i64::try_from(revision).unwrap_or(i64::MAX));
-        Self { stride: Stride::new(ranges.into(), SIZE), revision, keys_only }
+        Self { pager: RangePager::new(ranges.into(), PAGE_SIZE), revision, keys_only }
     }
 
     /// The revision that is read; 0 before the first answer.
@@ -33,24 +33,24 @@ impl Reader {
     }
 
     /// Goes on at the newest revision, because its own is compacted away. What did not change since that is there, too.
-    pub fn renew(&mut self) {
+    pub fn switch_to_latest(&mut self) {
         self.revision = 0;
     }
 
     /// Whether all was read.
     pub fn is_done(&self) -> bool {
-        self.stride.is_done()
+        self.pager.is_done()
     }
 
     /// Asks for the next page; [`Reader::took`] moves on. Nothing when all was read.
     ///
     /// # Errors
     /// [`EtcdError`]; dropping the future or asking another member again changes nothing.
-    pub async fn ask(&self, client: &MemberClient, deadline: Duration) -> Result<RangeReply, EtcdError> {
-        let Some((from, end)) = self.stride.next() else { return Ok(RangeReply::default()) };
-        let mut limit = self.stride.limit;
+    pub async fn fetch_page(&self, client: &MemberClient, deadline: Duration) -> Result<RangeReply, EtcdError> {
+        let Some((from, end)) = self.pager.next() else { return Ok(RangeReply::default()) };
+        let mut limit = self.pager.limit;
         loop {
-            let asked = Range {
+            let request = Range {
                 from: from.clone(),
                 end: end.clone().map_or(RangeEnd::Last, RangeEnd::Before),
                 limit: i64::try_from(limit).unwrap_or_default(),
@@ -58,17 +58,17 @@ impl Reader {
                 keys_only: self.keys_only,
                 ..Range::default()
             };
-            let answer = client.range(&asked, deadline).await;
-            match answer.as_ref().err().and_then(|error| less(limit, error)) {
+            let result = client.range(&request, deadline).await;
+            match result.as_ref().err().and_then(|error| reduced_limit(limit, error)) {
                 Some(fewer) => limit = fewer,
-                None => return answer,
+                None => return result,
             }
         }
     }
 
     /// Moves on behind a page.
-    pub fn took(&mut self, reply: &RangeReply) {
-        self.stride.took(reply);
+    pub fn advance(&mut self, reply: &RangeReply) {
+        self.pager.advance(reply);
         if self.revision == 0 {
             self.revision = reply.revision;
         }
@@ -78,7 +78,7 @@ impl Reader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_etcd::{Pair, stride::FIRST};
+    use quorate_etcd::{Pair, pager::INITIAL_LIMIT};
 
     fn reply(keys: &[&str], size: usize, more: bool) -> RangeReply {
         let pair = |key: &&str| Pair { key: key.as_bytes().to_vec(), value: vec![0; size], ..Pair::default() };
@@ -87,25 +87,26 @@ mod tests {
     }
 
     #[test]
-    fn a_reading_goes_on_behind_the_last_key_at_the_first_revision() {
-        let mut reader = Reader::new(vec![(b"a".to_vec(), Some(b"b".to_vec())), (b"x".to_vec(), None)], None, false);
-        reader.took(&reply(&["a1", "a2"], 1, true));
-        assert_eq!(reader.stride.ranges, [(b"a2\0".to_vec(), Some(b"b".to_vec())), (b"x".to_vec(), None)]);
-        assert_eq!((reader.revision(), reader.stride.limit), (7, FIRST * SIZE.growth));
-        reader.took(&RangeReply { revision: 9, ..reply(&[], 0, false) });
+    fn reader_continues_after_the_last_key_at_the_first_revision() {
+        let mut reader =
+            RangeReader::new(vec![(b"a".to_vec(), Some(b"b".to_vec())), (b"x".to_vec(), None)], None, false);
+        reader.advance(&reply(&["a1", "a2"], 1, true));
+        assert_eq!(reader.pager.ranges, [(b"a2\0".to_vec(), Some(b"b".to_vec())), (b"x".to_vec(), None)]);
+        assert_eq!((reader.revision(), reader.pager.limit), (7, INITIAL_LIMIT * PAGE_SIZE.max_growth));
+        reader.advance(&RangeReply { revision: 9, ..reply(&[], 0, false) });
         assert_eq!((reader.revision(), reader.is_done()), (7, false));
-        reader.took(&reply(&["x"], 3 << 20, false));
-        assert!(reader.is_done() && reader.stride.limit == 1, "large values come one by one");
+        reader.advance(&reply(&["x"], 3 << 20, false));
+        assert!(reader.is_done() && reader.pager.limit == 1, "large values come one by one");
     }
 
     #[test]
-    fn a_reading_that_is_renewed_goes_on_where_it_was_at_one_revision() {
-        let mut reader = Reader::new(vec![(b"a".to_vec(), Some(b"b".to_vec()))], Some(3), false);
-        reader.took(&reply(&["a1", "a2"], 1, true));
+    fn reader_keeps_its_position_when_it_switches_revision() {
+        let mut reader = RangeReader::new(vec![(b"a".to_vec(), Some(b"b".to_vec()))], Some(3), false);
+        reader.advance(&reply(&["a1", "a2"], 1, true));
         assert_eq!(reader.revision(), 3);
-        reader.renew();
-        assert_eq!(reader.stride.ranges, [(b"a2\0".to_vec(), Some(b"b".to_vec()))]);
-        reader.took(&reply(&["a3"], 1, true));
+        reader.switch_to_latest();
+        assert_eq!(reader.pager.ranges, [(b"a2\0".to_vec(), Some(b"b".to_vec()))]);
+        reader.advance(&reply(&["a3"], 1, true));
         assert_eq!(reader.revision(), 7, "that of the first answer since");
     }
 }

@@ -1,18 +1,18 @@
 //! Finds the largest and the most written prefixes in one pass over sorted keys, with constant memory.
 
 use crate::{
-    Reader, Visible,
+    RangeReader, VisibleKeys,
     index::{Child, child},
 };
 use quorate_domain::{
+    json_u64::JsonU64,
     keys::{Key, KeyUsage, PrefixUsage},
-    wide::Wide,
 };
 use quorate_etcd::{EtcdError, MemberClient, Pair};
 use std::time::Duration;
 use tokio::time::Instant;
 
-const TOP: usize = 10;
+const TOP_COUNT: usize = 10;
 /// One level would put all of Kubernetes under `/registry/`, and all of Patroni under `/service/`.
 const LEVELS: usize = 2;
 const PAGE_DEADLINE: Duration = Duration::from_secs(10);
@@ -23,16 +23,16 @@ const PAGE_DEADLINE: Duration = Duration::from_secs(10);
 /// A range request failed.
 pub async fn prefix_usage(
     client: &MemberClient,
-    visible: &Visible,
+    visible: &VisibleKeys,
     time_limit: Duration,
 ) -> Result<KeyUsage, EtcdError> {
-    let (mut reader, mut tally) = (Reader::new(visible.below(b""), None, false), Tally::default());
-    let end = Instant::now() + time_limit;
-    while !reader.is_done() && Instant::now() < end {
-        let page = reader.ask(client, PAGE_DEADLINE).await?;
-        reader.took(&page);
+    let (mut reader, mut tally) = (RangeReader::new(visible.ranges_under(b""), None, false), Tally::default());
+    let deadline = Instant::now() + time_limit;
+    while !reader.is_done() && Instant::now() < deadline {
+        let page = reader.fetch_page(client, PAGE_DEADLINE).await?;
+        reader.advance(&page);
         // Totals need no common revision, and a pinned one could be compacted during the scan.
-        reader.renew();
+        reader.switch_to_latest();
         page.pairs.iter().for_each(|pair| tally.add(pair));
     }
     Ok(tally.finish(reader.is_done()))
@@ -66,9 +66,9 @@ impl Tally {
     }
 
     fn rank(&mut self, usage: &PrefixUsage) {
-        let insert = |top: &mut Vec<PrefixUsage>, by: fn(&PrefixUsage) -> u64| {
-            top.insert(top.partition_point(|other| by(other) >= by(usage)), usage.clone());
-            top.truncate(TOP);
+        let insert = |top: &mut Vec<PrefixUsage>, metric: fn(&PrefixUsage) -> u64| {
+            top.insert(top.partition_point(|other| metric(other) >= metric(usage)), usage.clone());
+            top.truncate(TOP_COUNT);
         };
         insert(&mut self.largest, |usage| usage.bytes.0);
         insert(&mut self.most_written, |usage| usage.writes.0);
@@ -79,7 +79,7 @@ impl Tally {
             self.rank(&done);
         }
         let Self { keys, bytes, largest, most_written, .. } = self;
-        KeyUsage { keys: Wide(keys), bytes: Wide(bytes), complete, largest, most_written }
+        KeyUsage { keys: JsonU64(keys), bytes: JsonU64(bytes), complete, largest, most_written }
     }
 }
 
@@ -106,18 +106,18 @@ mod tests {
     fn keys_around_a_subfolder_count_toward_one_prefix() {
         let pairs =
             [("/0", 0, 2), ("/a/a", 50, 1), ("/a/b/c/d", 10, 9), ("/a/b/e", 10, 9), ("/a/z", 50, 2), ("z", 0, 3)];
-        let found = usage(pairs.map(|(key, size, version)| (key.to_owned(), size, version)));
+        let result = usage(pairs.map(|(key, size, version)| (key.to_owned(), size, version)));
         let rows = |top: &[PrefixUsage]| -> Vec<String> {
             top.iter().map(|row| format!("{} {} {} {}", row.prefix, row.keys, row.bytes, row.writes)).collect()
         };
-        assert_eq!(rows(&found.largest), ["/a/ 2 108 3", "/a/b/ 2 34 18", " 2 3 5"]);
-        assert_eq!(rows(&found.most_written), ["/a/b/ 2 34 18", " 2 3 5", "/a/ 2 108 3"]);
-        assert_eq!((found.keys, found.bytes), (Wide(6), Wide(145)));
+        assert_eq!(rows(&result.largest), ["/a/ 2 108 3", "/a/b/ 2 34 18", " 2 3 5"]);
+        assert_eq!(rows(&result.most_written), ["/a/b/ 2 34 18", " 2 3 5", "/a/ 2 108 3"]);
+        assert_eq!((result.keys, result.bytes), (JsonU64(6), JsonU64(145)));
     }
 
     #[test]
     fn only_the_top_prefixes_are_kept() {
-        let found = usage((100..200).map(|n| (format!("/{n}/key"), n, 1)));
-        assert_eq!((found.largest.len(), &found.largest[0].prefix), (TOP, &Key::raw("/199/")));
+        let result = usage((100..200).map(|n| (format!("/{n}/key"), n, 1)));
+        assert_eq!((result.largest.len(), &result.largest[0].prefix), (TOP_COUNT, &Key::raw("/199/")));
     }
 }

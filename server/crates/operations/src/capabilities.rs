@@ -6,7 +6,7 @@ use quorate_domain::{
     cluster::{Capability, capability},
     operation::OperationKind,
     plan::{Check, Verdict},
-    snapshots::Survivors,
+    snapshots::SurvivorSummary,
     version::Version,
 };
 
@@ -16,7 +16,7 @@ impl Planner {
         let Some(mut record) = self.inventory.cluster(id).await? else { return Ok(None) };
         // The recorded version can predate an upgrade. Planners check the running one.
         record.version = record.version.max(Version::OLDEST_MANAGED);
-        let pki = self.inventory.pki(id).await.map_err(|why| PlanError::field("cluster", why))?;
+        let pki = self.inventory.pki(id).await.map_err(|reason| PlanError::field("cluster", reason))?;
         Ok(Some(capability(&record, &pki, kind)).filter(|capability| !capability.possible))
     }
 
@@ -30,10 +30,10 @@ impl Planner {
     }
 
     /// Refuses every recovery option of a cluster that cannot be recovered.
-    pub(crate) async fn check_recovery(&self, mut survivors: Survivors) -> Result<Survivors, PlanError> {
+    pub(crate) async fn check_recovery(&self, mut survivors: SurvivorSummary) -> Result<SurvivorSummary, PlanError> {
         if let Some(refusal) = self.refusal(&survivors.cluster, OperationKind::RescueCluster).await? {
-            for way in &mut survivors.ways {
-                way.refused = format!("{}. {}", refusal.reason, refusal.remedy);
+            for option in &mut survivors.options {
+                option.refused = format!("{}. {}", refusal.reason, refusal.remedy);
             }
         }
         Ok(survivors)

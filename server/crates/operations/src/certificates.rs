@@ -7,9 +7,9 @@ pub use files::{KeyPairFiles, Side, TlsFiles, TrustFile};
 pub use issuer::issuer;
 
 use crate::{
-    config::Change,
+    config::SettingChange,
     effect::{Issuer, PkiWork, Run},
-    steps::{Part, files::kept_path},
+    steps::{ReversibleActions, files::backup_path},
 };
 use async_trait::async_trait;
 use quorate_domain::{ClusterId, SecretId, pki::CaSlot};
@@ -44,7 +44,7 @@ pub trait CertificateStore: Send + Sync {
     ///
     /// # Errors
     /// A slot is empty.
-    async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], also: &str) -> Result<String, String>;
+    async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], extra_pem: &str) -> Result<String, String>;
 
     /// Does work that changes only the console.
     ///
@@ -56,11 +56,11 @@ pub trait CertificateStore: Send + Sync {
 /// The ID for the console's new credentials. Planning twice gives the same ID, and cluster names are unique.
 pub fn credentials_id(cluster_name: &str, token: &str) -> SecretId {
     let digest = Sha256::digest(format!("console credentials\0{cluster_name}\0{token}"));
-    SecretId::from_random(std::array::from_fn(|at| digest[at]))
+    SecretId::from_random(std::array::from_fn(|i| digest[i]))
 }
 
 /// Mutual TLS for clients and peers with the files that [`managed_files`] writes.
-pub fn managed_settings() -> Vec<Change<'static>> {
+pub fn managed_settings() -> Vec<SettingChange<'static>> {
     [
         ("cert-file", MANAGED_CERTIFICATE),
         ("key-file", MANAGED_KEY),
@@ -77,7 +77,7 @@ pub fn managed_settings() -> Vec<Change<'static>> {
 }
 
 /// $1 directory, $2 copy. The copy is empty if the directory did not exist.
-const KEEP: &str = r#"set -eu
+const BACKUP_SCRIPT: &str = r#"set -eu
 if [ ! -d "$2" ]; then
   install -d -m 0700 "${2%/*}" "$2.part"
   [ ! -d "$1" ] || { cp -a "$1/." "$2.part/files"; sync -f "$2.part"; }
@@ -86,7 +86,7 @@ fi
 [ -d "$1" ] || install -d -m 0755 "$1""#;
 
 /// $1 directory, $2 copy, then the files that were written.
-const RESTORE: &str = r#"set -eu
+const RESTORE_SCRIPT: &str = r#"set -eu
 dir=$1 copy=$2; shift 2
 [ -d "$copy" ] || exit 0
 rm -f "$@"
@@ -94,11 +94,11 @@ if [ -d "$copy/files" ]; then cp -a "$copy/files/." "$dir"; elif [ -d "$dir" ]; 
 
 /// Writes the files of [`managed_settings`] from the current CA, for the member `name` that runs as `user`.
 /// The rollback restores the directory, which can hold files of an earlier installation.
-pub fn managed_files(name: &str, names: &[String], user: &str, group: &str, token: &str) -> Part {
-    let copy = kept_path(MANAGED_DIR, token);
+pub fn managed_files(name: &str, names: &[String], user: &str, group: &str, token: &str) -> ReversibleActions {
+    let copy = backup_path(MANAGED_DIR, token);
     let trust = PkiWork::WriteTrust {
         cas: vec![CaSlot::Current],
-        also: String::new(),
+        extra_pem: String::new(),
         path: MANAGED_CA.into(),
         owner: user.into(),
         group: group.into(),
@@ -112,7 +112,11 @@ pub fn managed_files(name: &str, names: &[String], user: &str, group: &str, toke
         owner: user.into(),
         group: group.into(),
     };
-    let keep = Run::new(["/bin/sh", "-c", KEEP, "sh", MANAGED_DIR, &copy]);
-    let restore = ["/bin/sh", "-c", RESTORE, "sh", MANAGED_DIR, &copy, MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY];
-    Part { actions: vec![keep.into(), trust.into(), certificate.into()], undo: vec![Run::new(restore).into()] }
+    let backup = Run::new(["/bin/sh", "-c", BACKUP_SCRIPT, "sh", MANAGED_DIR, &copy]);
+    let restore =
+        ["/bin/sh", "-c", RESTORE_SCRIPT, "sh", MANAGED_DIR, &copy, MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY];
+    ReversibleActions {
+        actions: vec![backup.into(), trust.into(), certificate.into()],
+        undo: vec![Run::new(restore).into()],
+    }
 }

@@ -19,7 +19,7 @@ mod yaml;
 
 use crate::steps::{accounts, files::Ownership};
 use quorate_domain::{
-    cluster::GUIDES_UNIT,
+    cluster::DEFAULT_UNIT,
     etcd_conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, UNIT, UNIT_PATH},
 };
 pub(crate) use read::ReadError;
@@ -27,10 +27,10 @@ use resolve::{Context, Resolved};
 use std::collections::BTreeMap;
 
 /// A setting by its flag name, such as `peer-cert-file`, and its new value. `None` unsets it.
-pub type Change<'a> = (&'a str, Option<String>);
+pub type SettingChange<'a> = (&'a str, Option<String>);
 
 /// The settings that name a discovery service. etcd rejects them together with `initial-cluster`.
-const DISCOVERY: [&str; 4] = ["discovery", "discovery-srv", "discovery-config", "discovery-endpoints"];
+const DISCOVERY_SETTINGS: [&str; 4] = ["discovery", "discovery-srv", "discovery-config", "discovery-endpoints"];
 
 /// The format of a file, in the order in which the files are loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,14 +98,17 @@ pub struct MemberConfig {
 
 impl MemberConfig {
     /// The layout that the console installs, with this YAML file. Invalid YAML has no settings.
-    pub fn of_yaml(text: &str) -> Self {
+    pub fn from_yaml(text: &str) -> Self {
         let files = vec![
             ConfigFile { packaged: true, ..ConfigFile::new(FileRole::Unit, UNIT_PATH, UNIT) },
             ConfigFile::new(FileRole::DropIn, DROP_IN_PATH, DROP_IN),
-            ConfigFile { ownership: accounts::own(0o644), ..ConfigFile::new(FileRole::Yaml, CONF_PATH, text) },
+            ConfigFile {
+                ownership: accounts::etcd_ownership(0o644),
+                ..ConfigFile::new(FileRole::Yaml, CONF_PATH, text)
+            },
         ];
-        resolve::resolve(GUIDES_UNIT, files.clone(), Context::default()).unwrap_or_else(|_| Self {
-            unit: GUIDES_UNIT.into(),
+        resolve::resolve(DEFAULT_UNIT, files.clone(), Context::default()).unwrap_or_else(|_| Self {
+            unit: DEFAULT_UNIT.into(),
             user: accounts::USER.into(),
             group: accounts::USER.into(),
             binary: "/usr/bin/etcd".into(),
@@ -118,7 +121,7 @@ impl MemberConfig {
 
     /// Debian's layout, with this text in `/etc/default/etcd`.
     #[cfg(test)]
-    pub fn of_environment(text: &str) -> Self {
+    pub fn from_environment(text: &str) -> Self {
         let unit = "[Service]\nType=notify\nUser=etcd\nGroup=etcd\nEnvironmentFile=-/etc/default/%p\n\
                     ExecStart=/usr/bin/etcd $DAEMON_ARGS\n";
         tests::member(&[(UNIT_PATH, unit), ("/etc/default/etcd", text)])
@@ -141,7 +144,7 @@ impl MemberConfig {
 
     /// The discovery settings in use.
     pub fn discovery(&self) -> Vec<&'static str> {
-        DISCOVERY.into_iter().filter(|name| self.get(name).is_some()).collect()
+        DISCOVERY_SETTINGS.into_iter().filter(|name| self.get(name).is_some()).collect()
     }
 
     /// The flags and variables that etcd ignores because it has a configuration file.

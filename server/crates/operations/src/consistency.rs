@@ -1,35 +1,35 @@
 //! The consistency check: the hashes of all voting members at one revision.
 
-use crate::{context::Planner, effect::ClusterTarget, observe::Observed};
+use crate::{context::Planner, effect::ClusterTarget, observe::Observation};
 use futures::future::join_all;
 use quorate_domain::{
+    json_u64::JsonU64,
     space::{ConsistencyReport, MemberHash},
-    wide::Wide,
 };
 use quorate_etcd::{EtcdError, KvHash, ListedMember, MemberClient};
 use std::time::Duration;
 
-const READ: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Hashing reads the whole database.
-const HASH: Duration = Duration::from_secs(120);
+const HASH_TIMEOUT: Duration = Duration::from_secs(120);
 /// A compaction during the check makes hashes incomparable, so the check starts again.
 const ATTEMPTS: usize = 3;
 
-struct Failure {
+struct HashFailure {
     message: String,
     lacks_revision: bool,
     compacted: bool,
 }
 
-impl From<String> for Failure {
+impl From<String> for HashFailure {
     fn from(message: String) -> Self {
         Self { message, lacks_revision: false, compacted: false }
     }
 }
 
-impl From<EtcdError> for Failure {
+impl From<EtcdError> for HashFailure {
     fn from(error: EtcdError) -> Self {
-        Self { message: error.to_string(), lacks_revision: error.is_ahead(), compacted: error.is_compacted() }
+        Self { message: error.to_string(), lacks_revision: error.is_future_revision(), compacted: error.is_compacted() }
     }
 }
 
@@ -41,20 +41,27 @@ impl Planner {
     pub async fn compare_hashes(&self, cluster: &ClusterTarget) -> Result<ConsistencyReport, String> {
         let mut attempt = 1;
         loop {
-            let seen = self.observe(cluster).await?;
-            let voters: Vec<&ListedMember> = seen.list.members.iter().filter(|member| !member.is_learner).collect();
+            let observation = self.observe(cluster).await?;
+            let voters: Vec<&ListedMember> =
+                observation.list.members.iter().filter(|member| !member.is_learner).collect();
             // The median, because a corrupt member can have any revision.
-            let mut revisions: Vec<Wide> =
-                voters.iter().filter_map(|member| Some(seen.answers.get(&member.id)?.status.revision)).collect();
+            let mut revisions: Vec<JsonU64> = voters
+                .iter()
+                .filter_map(|member| Some(observation.statuses.get(&member.id)?.status.revision))
+                .collect();
             revisions.sort();
             let revision = revisions.get(revisions.len() / 2).copied().unwrap_or_default();
             let clients =
-                join_all(voters.iter().map(|member| self.caught_up_client(cluster, &seen, member, revision))).await;
+                join_all(voters.iter().map(|member| self.caught_up_client(cluster, &observation, member, revision)))
+                    .await;
             // At the compact revision, etcd 3.4 refuses, and later versions return a cached hash unless they have restarted.
-            let fixed = (!clients.iter().flatten().any(|(_, compacted)| *compacted)).then_some(revision);
-            let hashes = join_all(clients.into_iter().map(|client| hash(client, fixed))).await;
+            let hash_revision = (!clients.iter().flatten().any(|(_, compacted)| *compacted)).then_some(revision);
+            let hashes = join_all(clients.into_iter().map(|client| hash(client, hash_revision))).await;
             if attempt == ATTEMPTS || comparable(&hashes) {
-                return Ok(ConsistencyReport::compare(revision, voters.into_iter().zip(hashes).map(row).collect()));
+                return Ok(ConsistencyReport::compare(
+                    revision,
+                    voters.into_iter().zip(hashes).map(member_hash).collect(),
+                ));
             }
             attempt += 1;
         }
@@ -64,38 +71,41 @@ impl Planner {
     async fn caught_up_client(
         &self,
         cluster: &ClusterTarget,
-        seen: &Observed,
+        observation: &Observation,
         member: &ListedMember,
-        revision: Wide,
-    ) -> Result<(MemberClient, bool), Failure> {
-        let Some(target) = seen.places.get(&member.id) else {
-            return Err(seen.silent.get(&member.id).cloned().unwrap_or_default().into());
+        revision: JsonU64,
+    ) -> Result<(MemberClient, bool), HashFailure> {
+        let Some(target) = observation.targets.get(&member.id) else {
+            return Err(observation.errors.get(&member.id).cloned().unwrap_or_default().into());
         };
         let client = self.client(cluster, target).await?;
-        let compacted = client.is_compacted_to(revision, READ).await?;
+        let compacted = client.is_compacted_to(revision, READ_TIMEOUT).await?;
         Ok((client, compacted))
     }
 }
 
-async fn hash(client: Result<(MemberClient, bool), Failure>, revision: Option<Wide>) -> Result<KvHash, Failure> {
+async fn hash(
+    client: Result<(MemberClient, bool), HashFailure>,
+    revision: Option<JsonU64>,
+) -> Result<KvHash, HashFailure> {
     let (client, _) = client?;
-    Ok(client.hash_kv(revision, HASH).await?)
+    Ok(client.hash_kv(revision, HASH_TIMEOUT).await?)
 }
 
 /// Whether all hashes cover the same revisions.
-fn comparable(hashes: &[Result<KvHash, Failure>]) -> bool {
+fn comparable(hashes: &[Result<KvHash, HashFailure>]) -> bool {
     let ranges: Vec<_> = hashes.iter().flatten().map(|hash| (hash.compact_revision, hash.revision)).collect();
     let compacted = hashes.iter().any(|hash| hash.as_ref().is_err_and(|failure| failure.compacted));
     !compacted && ranges.windows(2).all(|pair| pair[0] == pair[1])
 }
 
-fn row((member, hash): (&ListedMember, Result<KvHash, Failure>)) -> MemberHash {
-    let (found, failure) = (hash.as_ref().ok(), hash.as_ref().err());
+fn member_hash((member, hash): (&ListedMember, Result<KvHash, HashFailure>)) -> MemberHash {
+    let (kv_hash, failure) = (hash.as_ref().ok(), hash.as_ref().err());
     MemberHash {
         id: member.id,
         name: member.name.clone(),
-        hash: found.map(|found| found.hash),
-        compact_revision: found.map(|found| found.compact_revision).unwrap_or_default(),
+        hash: kv_hash.map(|kv_hash| kv_hash.hash),
+        compact_revision: kv_hash.map(|kv_hash| kv_hash.compact_revision).unwrap_or_default(),
         error: failure.map(|failure| failure.message.clone()).unwrap_or_default(),
         lacks_revision: failure.is_some_and(|failure| failure.lacks_revision),
         differs: false,

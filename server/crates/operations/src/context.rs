@@ -2,22 +2,22 @@
 //! engine never reads users, sessions or secrets by itself.
 
 use crate::certificates::CertificateStore;
-use crate::effect::{ClusterTarget, ClusterUpdate, HostPart, NewCluster, SshKeyWork};
+use crate::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
 use async_trait::async_trait;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
     cluster::ClusterRecord,
     host::HostSummary,
     host_task::HostTask,
+    json_u64::JsonU64,
     keys::Key,
     operation::{LogEntry, OutputLine, Progress},
     pki::ClusterPki,
-    snapshots::{Content, Snapshot},
-    wide::Wide,
+    snapshots::{ContentSummary, Snapshot},
 };
 use quorate_etcd::Access;
 use quorate_remote::Target;
-use quorate_store::{KeptKeyFile, StoreError};
+use quorate_store::{StoreError, StoredKeyFile};
 use secrecy::SecretString;
 use std::path::{Path, PathBuf};
 
@@ -40,7 +40,7 @@ pub trait Inventory: Send + Sync {
     ///
     /// # Errors
     /// The store failed.
-    async fn cluster_named(&self, name: &str) -> Result<bool, StoreError>;
+    async fn cluster_name_exists(&self, name: &str) -> Result<bool, StoreError>;
 
     /// All hosts.
     ///
@@ -63,13 +63,13 @@ pub trait Inventory: Send + Sync {
     ///
     /// # Errors
     /// The store failed.
-    async fn worked_on(&self, host: &HostId) -> Result<bool, StoreError>;
+    async fn has_modified_host(&self, host: &HostId) -> Result<bool, StoreError>;
 
     /// What a cluster wants from its clients, unsealed.
     ///
     /// # Errors
     /// In words: there is none of this id, or it cannot be unsealed.
-    async fn access(&self, id: &SecretId) -> Result<Access, String>;
+    async fn credentials(&self, id: &SecretId) -> Result<Access, String>;
 
     /// Adds a login to the credentials `id`, which are created if necessary. A stored login of the same user keeps its password.
     ///
@@ -97,7 +97,7 @@ pub trait Inventory: Send + Sync {
     }
 
     /// A host offered another key than the pinned one: a person has to decide before anything is sent to it again.
-    fn key_changed(&self, host: &HostId);
+    fn report_host_key_change(&self, host: &HostId);
 
     /// Takes a cluster under management; a second call for the same id changes nothing.
     ///
@@ -109,7 +109,7 @@ pub trait Inventory: Send + Sync {
     ///
     /// # Errors
     /// In words.
-    async fn forget_cluster(&self, id: &ClusterId) -> Result<(), String>;
+    async fn unregister_cluster(&self, id: &ClusterId) -> Result<(), String>;
 
     /// What the console keeps of a cluster.
     ///
@@ -148,29 +148,39 @@ pub trait Inventory: Send + Sync {
     ///
     /// # Errors
     /// In words.
-    async fn save_snapshot(&self, by: &OperationId, cluster: &ClusterId, member: &str) -> Result<Snapshot, String>;
+    async fn save_snapshot(
+        &self,
+        operation: &OperationId,
+        cluster: &ClusterId,
+        member: &str,
+    ) -> Result<Snapshot, String>;
 
     /// What a member had at `revision`, gone through now. As it is now if none, or if that is compacted away meanwhile.
     ///
     /// # Errors
     /// In words.
-    async fn content(&self, cluster: &ClusterTarget, member: &str, revision: Option<Wide>) -> Result<Content, String>;
+    async fn scan_content(
+        &self,
+        cluster: &ClusterTarget,
+        member: &str,
+        revision: Option<JsonU64>,
+    ) -> Result<ContentSummary, String>;
 
     /// The revisions that a cluster was seen at, oldest first.
     ///
     /// # Errors
     /// The store failed.
-    async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, Wide)>, StoreError>;
+    async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError>;
 
     /// The good snapshots of a cluster that a rescue may choose from, newest first; behind them those that somebody brought for it, whose age
     /// nobody knows.
     ///
     /// # Errors
     /// The store failed.
-    async fn good_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError>;
+    async fn usable_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError>;
 
     /// A folder of the console's machine for what comes out of a vault and goes on to a host.
-    fn vault_scratch(&self) -> PathBuf;
+    fn vault_scratch_dir(&self) -> PathBuf;
 
     /// A task that a removal left on a host.
     ///
@@ -182,25 +192,30 @@ pub trait Inventory: Send + Sync {
     ///
     /// # Errors
     /// The store failed.
-    async fn tokens_before(&self, task: &HostTask) -> Result<Vec<String>, StoreError>;
+    async fn earlier_cluster_tokens(&self, task: &HostTask) -> Result<Vec<String>, StoreError>;
 
     /// Leaves a task on a host that is not reached; a second call with the same changes nothing.
     ///
     /// # Errors
     /// In words.
-    async fn leave_host_task(&self, by: &OperationId, cluster: &ClusterId, part: &HostPart) -> Result<(), String>;
+    async fn create_host_task(
+        &self,
+        operation: &OperationId,
+        cluster: &ClusterId,
+        cleanup: &HostCleanup,
+    ) -> Result<(), String>;
 
     /// Closes it; one that is not there is fine.
     ///
     /// # Errors
     /// In words.
-    async fn close_host_task(&self, part: &HostPart) -> Result<(), String>;
+    async fn close_host_task(&self, cleanup: &HostCleanup) -> Result<(), String>;
 
     /// A file of keys that is kept and whole.
     ///
     /// # Errors
     /// In words.
-    async fn key_file(&self, id: &KeyFileId) -> Result<Option<KeptKeyFile>, String>;
+    async fn key_file(&self, id: &KeyFileId) -> Result<Option<StoredKeyFile>, String>;
 
     /// A part of it, unsealed; numbered from 0.
     ///
@@ -212,12 +227,12 @@ pub trait Inventory: Send + Sync {
     ///
     /// # Errors
     /// In words.
-    async fn begin_key_file(
+    async fn start_key_file(
         &self,
         id: &KeyFileId,
         cluster: &ClusterId,
-        by: &OperationId,
-        why: &str,
+        operation: &OperationId,
+        purpose: &str,
     ) -> Result<(), String>;
 
     /// Seals a part and keeps it.
@@ -230,22 +245,22 @@ pub trait Inventory: Send + Sync {
     ///
     /// # Errors
     /// In words: not all of its parts were kept.
-    async fn end_key_file(&self, id: &KeyFileId, parts: u32, size: (u64, u64), prefix: &Key) -> Result<(), String>;
+    async fn finish_key_file(&self, id: &KeyFileId, parts: u32, size: (u64, u64), prefix: &Key) -> Result<(), String>;
 
     /// Keys that were the console's own before and that hosts may need yet.
     ///
     /// # Errors
     /// The store failed.
-    async fn ssh_keys_before(&self) -> Result<Vec<SshKeyId>, StoreError>;
+    async fn previous_ssh_keys(&self) -> Result<Vec<SshKeyId>, StoreError>;
 
     /// Does a part of the way from one SSH key of the console's own to the next, for `host` where it is about one; a second call changes
     /// nothing. What came of it, a line each: a host that is not reached or refuses is no error.
     ///
     /// # Errors
     /// In words: the console itself could not do its part.
-    async fn ssh_key_work(
+    async fn run_ssh_key_work(
         &self,
-        by: &OperationId,
+        operation: &OperationId,
         host: Option<&HostId>,
         work: SshKeyWork,
     ) -> Result<Vec<String>, String>;
@@ -271,7 +286,7 @@ pub trait Inventory: Send + Sync {
 /// Told after the log has it; must not block.
 pub trait EngineEvents: Send + Sync {
     /// An operation moved on.
-    fn moved(&self, operation: &OperationId, entry: Option<&LogEntry>, progress: &Progress);
+    fn progress_changed(&self, operation: &OperationId, entry: Option<&LogEntry>, progress: &Progress);
 
     /// A step printed something.
     fn output(&self, operation: &OperationId, lines: &[OutputLine]);

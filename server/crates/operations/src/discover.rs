@@ -3,11 +3,11 @@
 mod locate;
 mod process;
 
-pub(crate) use locate::{Location, Locator};
-pub(crate) use process::Process;
+pub(crate) use locate::{Locator, MemberLocation};
+pub(crate) use process::EtcdServer;
 
 use crate::{config::MemberConfig, steps::HOST_DIR};
-use process::{LIST, Running, layout_of};
+use process::{LIST_PROCESSES_SCRIPT, ProcessInfo, layout_of};
 use quorate_domain::{cluster::Layout, etcd_conf::DROP_IN_PATH};
 use quorate_remote::{Command, Host};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(10);
 
 /// Signs of other management tools: a path, and the tool that creates it.
-const SIGNS: [(&str, &str); 8] = [
+const TOOL_PATHS: [(&str, &str); 8] = [
     (HOST_DIR, QUORATE),
     // Version 0.1.0. The parent directory alone can be a console's own data directory.
     ("/var/lib/quorate/undo", QUORATE),
@@ -29,7 +29,7 @@ const SIGNS: [(&str, &str); 8] = [
 /// A sign of a console, which can be this one.
 const QUORATE: &str = "another Quorate console";
 /// What tools write into the files that they manage.
-const WORDS: [(&str, &str); 6] = [
+const TOOL_MARKERS: [(&str, &str); 6] = [
     ("ansible managed", "Ansible"),
     ("managed by ansible", "Ansible"),
     ("managed by puppet", "Puppet"),
@@ -39,81 +39,85 @@ const WORDS: [(&str, &str); 6] = [
 ];
 
 /// Prints the name of each service whose start command mentions etcd.
-const UNITS: &str = r#"grep -ls '^ExecStart=.*etcd' /etc/systemd/system/*.service /usr/lib/systemd/system/*.service \
+const LIST_UNITS_SCRIPT: &str = r#"grep -ls '^ExecStart=.*etcd' /etc/systemd/system/*.service /usr/lib/systemd/system/*.service \
   /lib/systemd/system/*.service | sed 's|.*/||' | sort -u"#;
 
 /// Every etcd server that runs on a host.
 ///
 /// # Errors
 /// A command could not be run.
-pub(crate) async fn processes(host: &Host) -> Result<Vec<Process>, String> {
-    let mut found = Vec::new();
-    for running in Running::parse(&ask(host, Command::script(LIST, &[])).await?) {
+pub(crate) async fn processes(host: &Host) -> Result<Vec<EtcdServer>, String> {
+    let mut servers = Vec::new();
+    for running in ProcessInfo::parse(&command_output(host, Command::script(LIST_PROCESSES_SCRIPT, &[])).await?) {
         let mut yaml = None;
         if let Some(path) = running.config_file() {
             // A container has its own file system.
             let path = format!("/proc/{}/root{path}", running.pid);
-            yaml = Some(ask(host, Command::new(["cat", "--", &path])).await?);
+            yaml = Some(command_output(host, Command::new(["cat", "--", &path])).await?);
         }
-        let process = Process::of(&running.settings(yaml.as_deref()), &running.directory);
+        let process = EtcdServer::from_settings(&running.settings(yaml.as_deref()), &running.directory);
         let (layout, config) = layout(host, &running).await?;
-        found.push(Process { layout, config, ..process });
+        servers.push(EtcdServer { layout, config, ..process });
     }
-    Ok(found)
+    Ok(servers)
 }
 
-async fn layout(host: &Host, running: &Running) -> Result<(Layout, Option<MemberConfig>), String> {
+async fn layout(host: &Host, running: &ProcessInfo) -> Result<(Layout, Option<MemberConfig>), String> {
     let unit = match running.unit() {
         Ok(unit) => unit,
-        Err(why) => return Ok((Layout::unmanaged(why), None)),
+        Err(reason) => return Ok((Layout::unmanaged(reason), None)),
     };
-    let why = match MemberConfig::read(host, &unit).await {
+    let reason = match MemberConfig::read(host, &unit).await {
         Ok(config) => return Ok((layout_of(&config), Some(config))),
-        Err(why) => why,
+        Err(reason) => reason,
     };
     let show = Command::new(["systemctl", "show", "--property=MainPID", "--property=FragmentPath", "--", &unit]);
-    let shown = ask(host, show).await?;
-    let value = |key: &str| shown.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
+    let properties = command_output(host, show).await?;
+    let value = |key: &str| properties.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
     // A unit that only happens to contain the process, such as sshd's or cron's, must never be stopped.
     let layout = match running.is_started_by(value("MainPID=")) {
-        true => Layout { conf: value("FragmentPath=").to_owned(), unit, not_here: why },
+        true => Layout { conf: value("FragmentPath=").to_owned(), unit, unmanaged_reason: reason },
         false => Layout::unmanaged("its etcd has no systemd unit of its own"),
     };
     Ok((layout, None))
 }
 
 /// The etcd servers that the units of a host would start, whether they run or not.
-async fn installed(host: &Host) -> Result<Vec<Process>, String> {
-    let mut found = Vec::new();
-    for unit in ask(host, Command::script(UNITS, &[])).await?.lines() {
+async fn installed_servers(host: &Host) -> Result<Vec<EtcdServer>, String> {
+    let mut servers = Vec::new();
+    for unit in command_output(host, Command::script(LIST_UNITS_SCRIPT, &[])).await?.lines() {
         if let Ok(config) = MemberConfig::read(host, unit).await {
-            let process = Process::of(config.settings(), &config.working_directory);
-            found.push(Process { layout: layout_of(&config), config: Some(config), ..process });
+            let process = EtcdServer::from_settings(config.settings(), &config.working_directory);
+            servers.push(EtcdServer { layout: layout_of(&config), config: Some(config), ..process });
         }
     }
-    Ok(found)
+    Ok(servers)
 }
 
 /// Other tools that may manage etcd on a host. `own`: this console has worked there before.
 ///
 /// # Errors
 /// A command could not be run.
-pub(crate) async fn others(host: &Host, process: Option<&Process>, own: bool) -> Result<Vec<&'static str>, String> {
-    let listed = ask(host, Command::new(["ls", "-d", "--"]).args(SIGNS.map(|(path, _)| path))).await?;
-    let mut found: Vec<&str> =
-        SIGNS.iter().filter(|(path, _)| listed.lines().any(|l| l == *path)).map(|s| s.1).collect();
+pub(crate) async fn other_managers(
+    host: &Host,
+    process: Option<&EtcdServer>,
+    used_before: bool,
+) -> Result<Vec<&'static str>, String> {
+    let listed = command_output(host, Command::new(["ls", "-d", "--"]).args(TOOL_PATHS.map(|(path, _)| path))).await?;
+    let mut tools: Vec<&str> =
+        TOOL_PATHS.iter().filter(|(path, _)| listed.lines().any(|l| l == *path)).map(|s| s.1).collect();
     for file in process.and_then(|process| process.config.as_ref()).into_iter().flat_map(MemberConfig::files) {
         let text = file.text.to_lowercase();
-        found.extend(WORDS.iter().filter(|(words, _)| text.contains(words)).map(|w| w.1));
+        tools.extend(TOOL_MARKERS.iter().filter(|(marker, _)| text.contains(marker)).map(|w| w.1));
     }
-    found.retain(|who| !(own && *who == QUORATE));
-    found.sort_unstable();
-    found.dedup();
-    Ok(found)
+    tools.retain(|tool| !(used_before && *tool == QUORATE));
+    tools.sort_unstable();
+    tools.dedup();
+    Ok(tools)
 }
 
 /// The output of a command, whatever its exit status.
-async fn ask(host: &Host, command: Command) -> Result<String, String> {
+async fn command_output(host: &Host, command: Command) -> Result<String, String> {
     let output = host.run(command.root().deadline(DEADLINE)).await.map_err(|error| error.to_string())?;
     Ok(output.text().into_owned())
 }

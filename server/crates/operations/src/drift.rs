@@ -2,17 +2,17 @@
 //! expected is `domain::config`'s to say, mending it is the kind `repair_drift`'s.
 
 use crate::{
-    config::{Change, ConfigFile, FileRole, MemberConfig},
+    config::{ConfigFile, FileRole, MemberConfig, SettingChange},
     context::Planner,
     error::PlanError,
-    membership::{PlanningContext, Seat, initial_cluster},
+    membership::{ClusterMember, PlanningContext, initial_cluster},
     render,
     steps::{accounts, files::Ownership},
 };
 use futures::future::join_all;
 use quorate_domain::{
     ClusterId,
-    config::{self, Drift, MemberConfig as MemberReport, Own, SeenFile, Settings},
+    config::{self, Drift, ExpectedIdentity, MemberConfig as MemberReport, ObservedFile, Settings},
     etcd_conf::{DROP_IN, DROP_IN_PATH, UNIT},
     version::Version,
 };
@@ -20,19 +20,19 @@ use quorate_remote::{Command, Host, facts};
 use std::time::Duration;
 
 /// The state of the etcd service on a member's host.
-pub(crate) struct Found {
+pub(crate) struct ServiceState {
     /// Whether the unit starts at boot.
     pub enabled: bool,
     /// The version of the binary.
     pub version: Option<Version>,
     /// The files that the console installed. Empty in an adopted cluster, whose unit can have any content.
-    pub installed: Vec<Installed>,
+    pub installed: Vec<InstalledFile>,
 }
 
 /// A systemd file that the console installed.
-pub(crate) struct Installed {
+pub(crate) struct InstalledFile {
     /// `unit` or `drop-in`.
-    pub what: &'static str,
+    pub label: &'static str,
     /// Its path.
     pub path: &'static str,
     /// The content that it was installed with.
@@ -42,11 +42,11 @@ pub(crate) struct Installed {
 }
 
 /// A cluster's members with what lies on their hosts, and what all of them should share.
-pub(crate) struct Inspection {
+pub(crate) struct DriftInspection {
     /// The cluster.
-    pub scene: PlanningContext,
+    pub context: PlanningContext,
     /// In the order of the scene's seats. The error says why a host was not read.
-    pub found: Vec<Result<Found, String>>,
+    pub services: Vec<Result<ServiceState, String>>,
     shared: Settings,
     initial_cluster: String,
     version: Version,
@@ -58,47 +58,49 @@ impl Planner {
     /// # Errors
     /// No such cluster, or the store failed. A host that is not reached says so in its place.
     pub async fn configurations(&self, cluster: &ClusterId) -> Result<Vec<MemberReport>, PlanError> {
-        let inspection = Box::pin(Inspection::look(self, cluster)).await?;
-        if let Err(why) = &inspection.scene.seen {
-            return Err(PlanError::field("cluster", why));
+        let inspection = Box::pin(DriftInspection::inspect(self, cluster)).await?;
+        if let Err(reason) = &inspection.context.observation {
+            return Err(PlanError::field("cluster", reason));
         }
-        let mut members: Vec<MemberReport> = (0..inspection.scene.seats.len()).map(|i| inspection.member(i)).collect();
+        let mut members: Vec<MemberReport> =
+            (0..inspection.context.members.len()).map(|i| inspection.member(i)).collect();
         members.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(members)
     }
 }
 
-impl Inspection {
+impl DriftInspection {
     /// Looks at the cluster and reads its hosts in parallel.
     ///
     /// # Errors
     /// As [`PlanningContext::look`].
-    pub async fn look(planner: &Planner, cluster: &ClusterId) -> Result<Self, PlanError> {
-        let scene = PlanningContext::look(planner, cluster).await?;
-        let found = join_all(scene.seats.iter().map(|seat| read(planner, &scene, seat))).await;
-        Ok(Self::of(scene, found))
+    pub async fn inspect(planner: &Planner, cluster: &ClusterId) -> Result<Self, PlanError> {
+        let context = PlanningContext::inspect(planner, cluster).await?;
+        let services = join_all(context.members.iter().map(|member| read_service(planner, &context, member))).await;
+        Ok(Self::new(context, services))
     }
 
     /// Of what was read.
-    pub fn of(scene: PlanningContext, found: Vec<Result<Found, String>>) -> Self {
-        let configs = scene.seats.iter().filter_map(|seat| seat.config.as_ref().ok());
-        let shared = config::shared(&configs.map(MemberConfig::settings).collect::<Vec<_>>());
-        let (initial_cluster, version) = (initial_cluster(&scene, &[], &[]), scene.version());
-        Self { scene, found, shared, initial_cluster, version }
+    pub fn new(context: PlanningContext, services: Vec<Result<ServiceState, String>>) -> Self {
+        let configs = context.members.iter().filter_map(|member| member.config.as_ref().ok());
+        let shared = config::majority_settings(&configs.map(MemberConfig::settings).collect::<Vec<_>>());
+        let (initial_cluster, version) = (initial_cluster(&context, &[], &[]), context.version());
+        Self { context, services, shared, initial_cluster, version }
     }
 
     /// The settings that differ. One is repairable if the expected value can be written in this member's layout.
-    fn differences(&self, seat: &Seat, config: &MemberConfig) -> Vec<Drift> {
-        let member = seat.member();
-        let own = Own {
-            name: member.name,
-            peer_url: member.peer_url,
-            client_url: member.client_url,
+    fn differences(&self, member: &ClusterMember, config: &MemberConfig) -> Vec<Drift> {
+        let target = member.member_ref();
+        let expected = ExpectedIdentity {
+            name: target.name,
+            peer_url: target.peer_url,
+            client_url: target.client_url,
             initial_cluster: config.discovery().is_empty().then(|| self.initial_cluster.clone()),
         };
-        let mut drift = config::differences(config.settings(), &own, &self.shared);
-        for d in &mut drift {
-            d.repairable = d.repairable && config.with(&[(d.what.as_str(), Some(d.expected.clone()))]).is_ok();
+        let mut drift = config::differences(config.settings(), &expected, &self.shared);
+        for item in &mut drift {
+            item.repairable =
+                item.repairable && config.with(&[(item.subject.as_str(), Some(item.expected.clone()))]).is_ok();
         }
         drift
     }
@@ -106,124 +108,133 @@ impl Inspection {
     /// The owner and mode that the main file must have. An adopted cluster keeps its own.
     fn ownership(&self, config: &MemberConfig) -> Ownership {
         let main = config.main_file();
-        let installed = !self.scene.record.adopted && main.role == FileRole::Yaml;
-        if installed { accounts::own(0o644) } else { main.ownership.clone() }
+        let installed = !self.context.record.adopted && main.role == FileRole::Yaml;
+        if installed { accounts::etcd_ownership(0o644) } else { main.ownership.clone() }
     }
 
     /// A member's configuration after a repair.
     ///
     /// # Errors
     /// As [`MemberConfig::with`].
-    pub fn repaired(&self, seat: &Seat, config: &MemberConfig) -> Result<MemberConfig, String> {
-        let drift = self.differences(seat, config);
-        let repairable = drift.iter().filter(|d| d.repairable);
-        let changes: Vec<Change> = repairable.map(|d| (d.what.as_str(), Some(d.expected.clone()))).collect();
+    pub fn repaired(&self, member: &ClusterMember, config: &MemberConfig) -> Result<MemberConfig, String> {
+        let drift = self.differences(member, config);
+        let repairable = drift.iter().filter(|item| item.repairable);
+        let changes: Vec<SettingChange> =
+            repairable.map(|item| (item.subject.as_str(), Some(item.expected.clone()))).collect();
         Ok(config.with(&changes)?.with_main_ownership(&self.ownership(config)))
     }
 
     /// The report about one member.
     pub fn member(&self, i: usize) -> MemberReport {
-        let (seat, found) = (&self.scene.seats[i], &self.found[i]);
-        let config = seat.config.as_ref().ok();
-        let layout = seat.layout();
+        let (member, service) = (&self.context.members[i], &self.services[i]);
+        let config = member.config.as_ref().ok();
+        let layout = member.layout();
         MemberReport {
-            id: seat.listed.id,
-            name: seat.name(),
-            host: seat.host.as_ref().map(|host| host.id.clone()),
-            problem: found.as_ref().err().cloned().unwrap_or_default(),
-            not_here: layout.steerable().err().unwrap_or_default(),
-            files: config.zip(found.as_ref().ok()).map_or_else(Vec::new, |(c, found)| self.files(seat, c, found)),
-            dead: config.map_or_else(Vec::new, |config| config.ignored().to_vec()),
-            drift: match found {
-                Ok(found) if layout.steerable().is_ok() => self.drift(seat, found),
+            id: member.listed.id,
+            name: member.name(),
+            host: member.host.as_ref().map(|host| host.id.clone()),
+            problem: service.as_ref().err().cloned().unwrap_or_default(),
+            unmanaged_reason: layout.check_controllable().err().unwrap_or_default(),
+            files: config
+                .zip(service.as_ref().ok())
+                .map_or_else(Vec::new, |(c, service)| self.files(member, c, service)),
+            ignored_settings: config.map_or_else(Vec::new, |config| config.ignored().to_vec()),
+            drift: match service {
+                Ok(service) if layout.check_controllable().is_ok() => self.drift(member, service),
                 _ => Vec::new(),
             },
         }
     }
 
     /// The main file first, each with the changes that a repair would make.
-    fn files(&self, seat: &Seat, config: &MemberConfig, found: &Found) -> Vec<SeenFile> {
-        let repaired = self.repaired(seat, config).unwrap_or_else(|_| config.clone());
-        let seen = |file: &ConfigFile| {
+    fn files(&self, member: &ClusterMember, config: &MemberConfig, service: &ServiceState) -> Vec<ObservedFile> {
+        let repaired = self.repaired(member, config).unwrap_or_else(|_| config.clone());
+        let to_report = |file: &ConfigFile| {
             let before = config.files().iter().find(|before| before.path == file.path);
             let text = before.map_or_else(String::new, |before| config.public_text(before));
-            let installed = found.installed.iter().find(|installed| installed.path == file.path);
+            let installed = service.installed.iter().find(|installed| installed.path == file.path);
             let after = installed.map_or_else(|| repaired.public_text(file), |installed| installed.expected.into());
-            SeenFile {
+            ObservedFile {
                 path: file.path.clone(),
-                ownership: describe(&before.unwrap_or(file).ownership),
+                ownership: format_ownership(&before.unwrap_or(file).ownership),
                 diff: if after == text { Vec::new() } else { render::diff(&text, &after) },
                 text,
             }
         };
-        let mut files: Vec<SeenFile> = repaired.files().iter().map(seen).collect();
+        let mut files: Vec<ObservedFile> = repaired.files().iter().map(to_report).collect();
         files.sort_by_key(|file| file.path != config.main_file().path);
         files
     }
 
-    fn drift(&self, seat: &Seat, found: &Found) -> Vec<Drift> {
-        let item = |what: &str, found: &str, expected: &str, repairable: bool| Drift {
-            what: what.into(),
-            found: found.into(),
+    fn drift(&self, member: &ClusterMember, actual: &ServiceState) -> Vec<Drift> {
+        let item = |name: &str, actual: &str, expected: &str, repairable: bool| Drift {
+            subject: name.into(),
+            found: actual.into(),
             expected: expected.into(),
             repairable,
         };
-        let mut drift = match &seat.config {
-            Ok(config) => self.differences(seat, config),
-            Err(why) => vec![item("file", why, "a readable configuration", false)],
+        let mut drift = match &member.config {
+            Ok(config) => self.differences(member, config),
+            Err(reason) => vec![item("file", reason, "a readable configuration", false)],
         };
-        for file in &found.installed {
+        for file in &actual.installed {
             drift.extend(match &file.text {
-                None => Some(item(file.what, "", file.path, true)),
+                None => Some(item(file.label, "", file.path, true)),
                 Some(text) => {
-                    (text != file.expected).then(|| item(file.what, "modified content", "default content", true))
+                    (text != file.expected).then(|| item(file.label, "modified content", "default content", true))
                 }
             });
         }
-        if let Ok(config) = &seat.config {
-            let (owner, expected) = (describe(&config.main_file().ownership), describe(&self.ownership(config)));
+        if let Ok(config) = &member.config {
+            let (owner, expected) =
+                (format_ownership(&config.main_file().ownership), format_ownership(&self.ownership(config)));
             drift.extend((owner != expected).then(|| item("owner", &owner, &expected, true)));
             let conflict = |name: &String| item(name, "both a flag and a variable", "only one of them", false);
             drift.extend(config.conflicts().iter().map(conflict));
         }
-        drift.extend((!found.enabled).then(|| item("enabled", "no", "starts at boot", true)));
+        drift.extend((!actual.enabled).then(|| item("enabled", "no", "starts at boot", true)));
         // Without a configuration, the path of an adopted member's binary is unknown.
-        if seat.config.is_ok() || !self.scene.record.adopted {
-            drift.extend(config::version_drift(found.version, self.version));
+        if member.config.is_ok() || !self.context.record.adopted {
+            drift.extend(config::version_drift(actual.version, self.version));
         }
         drift
     }
 }
 
-fn describe(Ownership { owner, group, mode }: &Ownership) -> String {
+fn format_ownership(Ownership { owner, group, mode }: &Ownership) -> String {
     format!("{owner}:{group} {mode:o}")
 }
 
-async fn read(planner: &Planner, scene: &PlanningContext, seat: &Seat) -> Result<Found, String> {
-    let Some(host) = &seat.connection else {
-        return Err(seat.reached.clone().err().unwrap_or_else(|| "host unreachable".into()));
+async fn read_service(
+    planner: &Planner,
+    context: &PlanningContext,
+    member: &ClusterMember,
+) -> Result<ServiceState, String> {
+    let Some(host) = &member.connection else {
+        return Err(member.host_access.clone().err().unwrap_or_else(|| "host unreachable".into()));
     };
-    if scene.record.adopted {
-        return read_adopted(host, seat).await;
+    if context.record.adopted {
+        return read_adopted(host, member).await;
     }
-    let known = seat.record.as_ref().map(|r| r.data_dir.as_str()).filter(|dir| !dir.is_empty());
-    let (client, peer) = scene.ports();
-    let facts = facts::gather(host, known.unwrap_or("/var/lib/etcd"), &[client, peer], planner.inventory.now()).await;
+    let recorded_dir = member.record.as_ref().map(|r| r.data_dir.as_str()).filter(|dir| !dir.is_empty());
+    let (client, peer) = context.ports();
+    let facts =
+        facts::gather(host, recorded_dir.unwrap_or("/var/lib/etcd"), &[client, peer], planner.inventory.now()).await;
     let etcd = facts.map_err(|error| error.to_string())?.etcd;
     let (path, unit) = etcd.unit_file();
     let installed = vec![
-        Installed { what: "unit", path, expected: UNIT, text: unit.map(str::to_owned) },
-        Installed { what: "drop-in", path: DROP_IN_PATH, expected: DROP_IN, text: etcd.drop_in.clone() },
+        InstalledFile { label: "unit", path, expected: UNIT, text: unit.map(str::to_owned) },
+        InstalledFile { label: "drop-in", path: DROP_IN_PATH, expected: DROP_IN, text: etcd.drop_in.clone() },
     ];
-    Ok(Found { enabled: etcd.unit_enabled, version: etcd.binary_version, installed })
+    Ok(ServiceState { enabled: etcd.unit_enabled, version: etcd.binary_version, installed })
 }
 
-async fn read_adopted(host: &Host, seat: &Seat) -> Result<Found, String> {
-    let binary = seat.config.as_ref().map_or("true", |config| config.binary.as_str());
+async fn read_adopted(host: &Host, member: &ClusterMember) -> Result<ServiceState, String> {
+    let binary = member.config.as_ref().map_or("true", |config| config.binary.as_str());
     let script = r#"[ -z "$1" ] || systemctl is-enabled -- "$1"; "$2" --version"#;
-    let command = Command::script(script, &[&seat.layout().unit, binary]).root().deadline(Duration::from_secs(10));
+    let command = Command::script(script, &[&member.layout().unit, binary]).root().deadline(Duration::from_secs(10));
     let output = host.run(command).await.map_err(|error| error.to_string())?;
     let text = output.text();
     let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: ")?.trim().parse().ok());
-    Ok(Found { enabled: !text.starts_with("disabled"), version, installed: Vec::new() })
+    Ok(ServiceState { enabled: !text.starts_with("disabled"), version, installed: Vec::new() })
 }

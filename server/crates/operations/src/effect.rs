@@ -14,32 +14,32 @@ mod version;
 
 pub use auth::AuthCall;
 pub use cluster_update::ClusterUpdate;
-pub use host_task::HostPart;
-pub(crate) use keys::below;
-pub use keys::{FileOf, KeysCall};
-pub(crate) use member::LEARNER_PROMOTED;
+pub use host_task::HostCleanup;
+pub(crate) use keys::describe_prefix;
+pub use keys::{KeyFileRef, KeysCall};
+pub(crate) use member::LEARNER_PROMOTION_BUG;
 pub use member::{MemberCall, MemberRef};
 pub use pki::{Issuer, PkiWork};
 pub use snapshot::{SnapshotRef, SnapshotWork};
 pub use space::SpaceCall;
-pub use ssh_key::{SshKeyWork, WhichKey};
+pub use ssh_key::{SshKeySlot, SshKeyWork};
 pub use version::VersionState;
-pub(crate) use version::{downgrade_command, line_name};
+pub(crate) use version::{downgrade_command, minor_version};
 
 use quorate_domain::{
     HostId, SecretId,
-    cluster::{ClusterMemberRecord, ClusterRecord, Layout, Reach, Scheme},
+    cluster::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme},
     host::HostSummary,
-    snapshots::Content,
+    json_u64::JsonU64,
+    snapshots::ContentSummary,
     version::{Arch, Version},
-    wide::Wide,
 };
 use serde::{Deserialize, Serialize};
 
 /// Where a lane of a step runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Place {
+pub enum LaneLocation {
     /// On one host, by SSH, as root.
     Host {
         /// The host.
@@ -56,9 +56,9 @@ pub enum Place {
     Console,
 }
 
-impl Place {
+impl LaneLocation {
     /// On `host`.
-    pub fn of(host: &HostSummary) -> Self {
+    pub fn for_host(host: &HostSummary) -> Self {
         Self::Host { id: host.id.clone(), name: host.name.clone() }
     }
 
@@ -103,7 +103,7 @@ impl Run {
 
     /// With this much time.
     #[must_use]
-    pub fn within(mut self, seconds: u32) -> Self {
+    pub fn with_timeout(mut self, seconds: u32) -> Self {
         self.deadline_seconds = seconds;
         self
     }
@@ -124,7 +124,7 @@ impl Run {
 
     /// Where `status` is fine too.
     #[must_use]
-    pub fn also_ok(mut self, status: i32) -> Self {
+    pub fn allow_status(mut self, status: i32) -> Self {
         self.also_ok.push(status);
         self
     }
@@ -156,7 +156,7 @@ impl From<&ClusterMemberRecord> for MemberTarget {
 
 impl MemberTarget {
     /// As the console keeps it, with its data in `data_dir` and all else as the guide has it.
-    pub fn record(self, data_dir: impl Into<String>) -> ClusterMemberRecord {
+    pub fn into_record(self, data_dir: impl Into<String>) -> ClusterMemberRecord {
         let Self { name, host, client_url, peer_url, .. } = self;
         let layout = Layout::default();
         ClusterMemberRecord { name, host, client_url, peer_url, data_dir: data_dir.into(), layout }
@@ -169,7 +169,7 @@ pub struct ClusterTarget {
     /// Name in the console.
     pub name: String,
     /// Directly or through SSH.
-    pub reach: Reach,
+    pub reach: ConnectionMode,
     /// What it wants from its clients, sealed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<SecretId>,
@@ -190,8 +190,8 @@ impl From<&ClusterRecord> for ClusterTarget {
 
 impl ClusterTarget {
     /// Where calls to this cluster run: from the console.
-    pub fn place(&self) -> Place {
-        Place::Cluster { name: self.name.clone() }
+    pub fn location(&self) -> LaneLocation {
+        LaneLocation::Cluster { name: self.name.clone() }
     }
 
     /// `--endpoints` as etcdctl takes them.
@@ -260,7 +260,7 @@ pub enum Effect {
         /// The cluster, which serves no clients yet.
         cluster: ClusterTarget,
         /// The smallest backend quota of its members, in bytes.
-        quota: Wide,
+        quota: JsonU64,
         /// Whether a CORRUPT alarm may be disarmed; otherwise it fails the step.
         corrupt: bool,
     },
@@ -317,9 +317,10 @@ pub enum Effect {
     #[serde(alias = "record_members", alias = "record_quota", alias = "record_token")]
     UpdateCluster(ClusterUpdate),
     /// The console notes what is to be done on a host that is not reached, or may not be soon, and does it once the host is back.
-    LeaveHostTask(HostPart),
+    #[serde(rename = "leave_host_task")]
+    CreateHostTask(HostCleanup),
     /// Nothing is left to be done there. The undo of the other, and its end.
-    CloseHostTask(HostPart),
+    CloseHostTask(HostCleanup),
     /// The console takes the cluster into its inventory.
     RegisterCluster(NewCluster),
     /// The console takes it out again; nothing is done on hosts. The undo of the other.
@@ -337,13 +338,13 @@ pub struct NewCluster {
     /// http or https.
     pub scheme: Scheme,
     /// Directly or through SSH.
-    pub reach: Reach,
+    pub reach: ConnectionMode,
     /// Version.
     pub version: Version,
     /// Token.
     pub token: String,
     /// Quota in bytes.
-    pub quota: Wide,
+    pub quota: JsonU64,
     /// Members.
     pub members: Vec<ClusterMemberRecord>,
     /// It was found.
@@ -398,11 +399,11 @@ pub enum Condition {
         /// The member's name.
         member: String,
         /// Live keys and their digest.
-        content: Content,
+        content: ContentSummary,
         /// The revision that the restored data begins at: later ones have lost what leases took, which says nothing of the
         /// restore. As it is now if none.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        revision: Option<Wide>,
+        revision: Option<JsonU64>,
     },
     /// No majority of the cluster answers: there is no quorum that could be lost.
     NoQuorum {

@@ -6,19 +6,19 @@ use crate::{
     context::{EngineEvents, Planner},
     effect::{ClusterTarget, Condition, Effect},
     error::{OperationError, PlanError},
-    executor::{Executor, Work},
+    executor::{Executor, LaneWork},
     kinds,
     plan::Plan,
-    recovery::{self, Recover, Unfinished},
+    recovery::{self, RecoveryAction, UnfinishedOperation},
     render,
 };
-use lanes::Unended;
+use lanes::StepError;
 use quorate_domain::{
     ClusterId, OperationId, SnapshotId,
     config::MemberConfig,
     operation::{LogKind, OperationParams, OperationState, Progress, StepState},
     patroni::PatroniScope,
-    snapshots::Survivors,
+    snapshots::SurvivorSummary,
 };
 use quorate_store::{NewOperation, OperationRow, Store, StoreError};
 use std::{
@@ -35,14 +35,14 @@ use tracing::Instrument;
 mod lanes;
 mod output;
 mod soak;
-mod steer;
 #[cfg(test)]
 mod suite;
+mod user_actions;
 
 /// How long the engine waits before it asks a store again that cannot write just now.
-const STORE_PAUSE: Duration = Duration::from_secs(1);
+const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// What the log says of a step that was cut short by a cancel.
-const WITHIN: &str = "cancelled during a step";
+const CANCELLED_DURING_STEP: &str = "cancelled during a step";
 
 /// The engine. Clones share one state.
 #[derive(Clone)]
@@ -53,30 +53,30 @@ struct Inner {
     planner: Planner,
     executor: Arc<dyn Executor>,
     events: Arc<dyn EngineEvents>,
-    driven: Mutex<HashSet<OperationId>>,
+    running: Mutex<HashSet<OperationId>>,
     tasks: TaskTracker,
     /// Cancelled when the console stops.
     stop: CancellationToken,
     /// Entries left until `die` is called; 0 means never. Only crash tests set it.
     abort_after: AtomicU32,
-    die: fn(),
+    abort: fn(),
 }
 
 /// Takes an operation off the list of those that are worked on.
-struct Freed<'a>(&'a Engine, &'a OperationId);
+struct RunningGuard<'a>(&'a Engine, &'a OperationId);
 
-impl Drop for Freed<'_> {
+impl Drop for RunningGuard<'_> {
     fn drop(&mut self) {
-        self.0.driven().remove(self.1);
+        self.0.running().remove(self.1);
     }
 }
 
 /// What came of one pass over an operation.
-enum Pass {
+enum PassOutcome {
     /// There is more to do.
-    Again,
+    Continue,
     /// It rests or has ended.
-    Rests,
+    Idle,
 }
 
 impl Engine {
@@ -92,18 +92,18 @@ impl Engine {
         executor: Arc<dyn Executor>,
         events: Arc<dyn EngineEvents>,
         abort_after: Option<u32>,
-        die: fn(),
+        abort: fn(),
     ) -> Self {
         Self(Arc::new(Inner {
             store,
             planner,
             executor,
             events,
-            driven: Mutex::default(),
+            running: Mutex::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
             abort_after: AtomicU32::new(abort_after.unwrap_or(0)),
-            die,
+            abort,
         }))
     }
 
@@ -115,7 +115,7 @@ impl Engine {
         let kind = params.kind();
         let mut plan = kinds::plan(&self.0.planner, params).await?;
         self.0.planner.check_capability(kind, &mut plan).await?;
-        self.0.planner.warn_of_patroni(kind, &mut plan).await;
+        self.0.planner.add_patroni_warnings(kind, &mut plan).await;
         Ok(plan)
     }
 
@@ -124,7 +124,7 @@ impl Engine {
     /// # Errors
     /// No such cluster, or nobody answered.
     pub async fn patroni(&self, cluster: &ClusterId) -> Result<Vec<PatroniScope>, PlanError> {
-        self.0.planner.patroni(cluster).await
+        self.0.planner.patroni_scopes(cluster).await
     }
 
     /// What is left of a cluster without quorum, and what each way out would lose; the snapshot `also` is one, whose ever it is. Changes
@@ -132,8 +132,12 @@ impl Engine {
     ///
     /// # Errors
     /// No such cluster or snapshot, or the store failed.
-    pub async fn survivors(&self, cluster: &ClusterId, also: Option<&SnapshotId>) -> Result<Survivors, PlanError> {
-        let survivors = kinds::rescue_cluster::survivors(&self.0.planner, cluster, also).await?;
+    pub async fn survivors(
+        &self,
+        cluster: &ClusterId,
+        extra_snapshot: Option<&SnapshotId>,
+    ) -> Result<SurvivorSummary, PlanError> {
+        let survivors = kinds::quorum_recovery::survivors(&self.0.planner, cluster, extra_snapshot).await?;
         self.0.planner.check_recovery(survivors).await
     }
 
@@ -155,8 +159,8 @@ impl Engine {
     ///
     /// # Errors
     /// The plan cannot be written as JSON (it always can).
-    pub fn row(&self, plan: &Plan, actor: &str, cluster: ClusterId) -> Result<NewOperation, PlanError> {
-        let json = |e: serde_json::Error| PlanError::Shape(e.to_string());
+    pub fn new_operation(&self, plan: &Plan, actor: &str, cluster: ClusterId) -> Result<NewOperation, PlanError> {
+        let json_error = |e: serde_json::Error| PlanError::Malformed(e.to_string());
         Ok(NewOperation {
             id: OperationId::from_random(self.0.planner.inventory.random()),
             kind: plan.kind.clone(),
@@ -167,8 +171,8 @@ impl Engine {
             cluster_name: plan.cluster_name.clone(),
             actor: actor.to_owned(),
             approved_by: String::new(),
-            plan_json: serde_json::to_string(plan).map_err(json)?,
-            view_json: serde_json::to_string(&render::view(plan)).map_err(json)?,
+            plan_json: serde_json::to_string(plan).map_err(json_error)?,
+            view_json: serde_json::to_string(&render::plan_view(plan)).map_err(json_error)?,
             step_count: u32::try_from(plan.steps.len()).unwrap_or(u32::MAX),
             hosts: plan.hosts.clone(),
             started_at: self.0.planner.inventory.now(),
@@ -201,25 +205,25 @@ impl Engine {
     /// The store failed.
     pub async fn recover(&self) -> Result<usize, OperationError> {
         let rows = self.0.store.unfinished_operations().await?;
-        let unfinished: Vec<Unfinished> = rows
+        let unfinished: Vec<UnfinishedOperation> = rows
             .iter()
-            .map(|row| Unfinished {
+            .map(|row| UnfinishedOperation {
                 id: row.id.clone(),
                 state: row.state,
                 kind: row.kind.clone(),
                 kind_version: row.kind_version,
             })
             .collect();
-        let decided = recovery::plan(&unfinished, kinds::is_known);
-        for decision in &decided {
+        let decisions = recovery::plan(&unfinished, kinds::is_known);
+        for decision in &decisions {
             match decision {
-                Recover::Resume(id) => {
+                RecoveryAction::Resume(id) => {
                     tracing::info!(operation = %id, "resuming operation");
                     self.resume(id.clone());
                 }
                 // One that cannot even be laid to rest must not keep the console from starting.
-                Recover::Rest(id, why) => {
-                    if let Err(error) = self.rest(id, why).await {
+                RecoveryAction::Pause(id, reason) => {
+                    if let Err(error) = self.pause(id, reason).await {
                         tracing::error!(operation = %id, %error, "cannot pause operation");
                     }
                 }
@@ -228,23 +232,23 @@ impl Engine {
         if let Err(error) = self.resume_soaks().await {
             tracing::warn!(%error, "cannot resume post-operation health checks");
         }
-        Ok(decided.len())
+        Ok(decisions.len())
     }
 
-    async fn rest(&self, id: &OperationId, why: &str) -> Result<(), OperationError> {
+    async fn pause(&self, id: &OperationId, reason: &str) -> Result<(), OperationError> {
         let Some(row) = self.0.store.operation(id).await? else { return Ok(()) };
         let progress = self.progress(&row).await?;
         match progress.state {
             OperationState::Undoing => {
                 let step = progress.next_undo().unwrap_or(0);
                 self.log(id, step, LogKind::UndoStarted, "").await?;
-                self.log(id, step, LogKind::UndoFailed, why).await?;
+                self.log(id, step, LogKind::UndoFailed, reason).await?;
             }
             OperationState::Cancelling => {
-                self.log(id, progress.next_step().unwrap_or(0), LogKind::Cancelled, why).await?;
+                self.log(id, progress.next_step().unwrap_or(0), LogKind::Cancelled, reason).await?;
             }
             _ => {
-                self.log(id, progress.next_step().unwrap_or(0), LogKind::Failed, why).await?;
+                self.log(id, progress.next_step().unwrap_or(0), LogKind::Failed, reason).await?;
             }
         }
         Ok(())
@@ -253,98 +257,108 @@ impl Engine {
     /// Works on `id` until it rests. One task an operation; whoever comes second leaves.
     async fn drive(&self, id: &OperationId) {
         loop {
-            if !self.driven().insert(id.clone()) {
+            if !self.running().insert(id.clone()) {
                 return;
             }
             // Also when a pass panics: the next press must find somebody free to work on it.
-            let freed = Freed(self, id);
+            let guard = RunningGuard(self, id);
             loop {
-                match self.pass(id).await {
-                    Ok(Pass::Again) => {}
-                    Ok(Pass::Rests) => break,
+                match self.run_pass(id).await {
+                    Ok(PassOutcome::Continue) => {}
+                    Ok(PassOutcome::Idle) => break,
                     Err(error) => {
                         // Without a log there must be no effect: wait until the store can write again.
                         tracing::error!(operation = %id, %error, "database error; operation will retry");
-                        tokio::time::sleep(STORE_PAUSE).await;
+                        tokio::time::sleep(STORE_RETRY_DELAY).await;
                     }
                 }
             }
-            drop(freed);
+            drop(guard);
             // A choice that came between the last look and the removal found the operation still driven.
             match self.0.store.operation(id).await {
-                Ok(Some(row)) if row.state.active() => {}
+                Ok(Some(row)) if row.state.is_active() => {}
                 _ => return,
             }
         }
     }
 
-    fn driven(&self) -> std::sync::MutexGuard<'_, HashSet<OperationId>> {
-        self.0.driven.lock().unwrap_or_else(PoisonError::into_inner)
+    fn running(&self) -> std::sync::MutexGuard<'_, HashSet<OperationId>> {
+        self.0.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn pass(&self, id: &OperationId) -> Result<Pass, OperationError> {
-        let Some(row) = self.0.store.operation(id).await? else { return Ok(Pass::Rests) };
+    async fn run_pass(&self, id: &OperationId) -> Result<PassOutcome, OperationError> {
+        let Some(row) = self.0.store.operation(id).await? else { return Ok(PassOutcome::Idle) };
         let progress = self.progress(&row).await?;
-        if progress.state.active()
-            && let Err(why) = runnable(&row)
+        if progress.state.is_active()
+            && let Err(reason) = runnable_plan(&row)
         {
-            self.rest(id, &why).await?;
-            return Ok(Pass::Rests);
+            self.pause(id, &reason).await?;
+            return Ok(PassOutcome::Idle);
         }
         match progress.state {
-            OperationState::Running => self.forward(&row, &progress).await,
+            OperationState::Running => self.run_next_step(&row, &progress).await,
             OperationState::Cancelling => {
                 let step = progress.next_step().unwrap_or(0);
                 // An ended console may have left the step in the middle.
-                let begun = progress.steps.get(step) == Some(&StepState::Running);
-                self.log(id, step, LogKind::Cancelled, if begun { WITHIN } else { "cancelled between steps" }).await?;
-                Ok(Pass::Rests)
+                let started = progress.steps.get(step) == Some(&StepState::Running);
+                self.log(
+                    id,
+                    step,
+                    LogKind::Cancelled,
+                    if started { CANCELLED_DURING_STEP } else { "cancelled between steps" },
+                )
+                .await?;
+                Ok(PassOutcome::Idle)
             }
-            OperationState::Undoing => self.backward(&row, &progress).await,
-            _ => Ok(Pass::Rests),
+            OperationState::Undoing => self.roll_back_next_step(&row, &progress).await,
+            _ => Ok(PassOutcome::Idle),
         }
     }
 
-    async fn forward(&self, row: &OperationRow, progress: &Progress) -> Result<Pass, OperationError> {
-        let Some(number) = progress.next_step() else { return Ok(Pass::Rests) };
+    async fn run_next_step(&self, row: &OperationRow, progress: &Progress) -> Result<PassOutcome, OperationError> {
+        let Some(step) = progress.next_step() else { return Ok(PassOutcome::Idle) };
         let plan = parse_plan(row)?;
-        if let (Some(question), StepState::Waiting) = (&plan.steps[number].waits, progress.steps[number]) {
-            self.log(&row.id, number, LogKind::Paused, &question.sentence).await?;
-            return Ok(Pass::Rests);
+        if let (Some(confirmation), StepState::Waiting) = (&plan.steps[step].confirmation, progress.steps[step]) {
+            self.log(&row.id, step, LogKind::Paused, &confirmation.prompt).await?;
+            return Ok(PassOutcome::Idle);
         }
-        self.log(&row.id, number, LogKind::Started, "").await?;
-        let lanes = &plan.steps[number].lanes;
-        let span = tracing::info_span!("step", kind = plan.kind, key = plan.steps[number].key);
-        let result = self.run_lanes(row, number, lanes, Work::forward).instrument(span).await;
-        if result.is_ok() && number + 1 == plan.steps.len() {
+        self.log(&row.id, step, LogKind::Started, "").await?;
+        let lanes = &plan.steps[step].lanes;
+        let span = tracing::info_span!("step", kind = plan.kind, key = plan.steps[step].key);
+        let result = self.run_lanes(row, step, lanes, LaneWork::forward).instrument(span).await;
+        if result.is_ok() && step + 1 == plan.steps.len() {
             self.refresh_status(row).await;
         }
         let progress = match result {
-            Ok(()) => self.log(&row.id, number, LogKind::Succeeded, "").await?,
-            Err(Unended::Cancelled) => self.log(&row.id, number, LogKind::Cancelled, WITHIN).await?,
-            Err(Unended::Failed(why)) => self.log(&row.id, number, LogKind::Failed, &why).await?,
+            Ok(()) => self.log(&row.id, step, LogKind::Succeeded, "").await?,
+            Err(StepError::Cancelled) => self.log(&row.id, step, LogKind::Cancelled, CANCELLED_DURING_STEP).await?,
+            Err(StepError::Failed(reason)) => self.log(&row.id, step, LogKind::Failed, &reason).await?,
         };
         if progress.state == OperationState::Done {
-            self.soak(row.clone(), plan);
+            self.start_soak(row.clone(), plan);
         }
-        Ok(if progress.state.active() { Pass::Again } else { Pass::Rests })
+        Ok(if progress.state.is_active() { PassOutcome::Continue } else { PassOutcome::Idle })
     }
 
-    async fn backward(&self, row: &OperationRow, progress: &Progress) -> Result<Pass, OperationError> {
-        let Some(number) = progress.next_undo() else { return Ok(Pass::Rests) };
+    async fn roll_back_next_step(
+        &self,
+        row: &OperationRow,
+        progress: &Progress,
+    ) -> Result<PassOutcome, OperationError> {
+        let Some(step) = progress.next_undo() else { return Ok(PassOutcome::Idle) };
         let plan = parse_plan(row)?;
-        self.log(&row.id, number, LogKind::UndoStarted, "").await?;
-        let lanes = &plan.steps[number].lanes;
-        let span = tracing::info_span!("rollback", kind = plan.kind, key = plan.steps[number].key);
-        let result = self.run_lanes(row, number, lanes, Work::back).instrument(span).await;
-        if result.is_ok() && number == 0 {
+        self.log(&row.id, step, LogKind::UndoStarted, "").await?;
+        let lanes = &plan.steps[step].lanes;
+        let span = tracing::info_span!("rollback", kind = plan.kind, key = plan.steps[step].key);
+        let result = self.run_lanes(row, step, lanes, LaneWork::rollback).instrument(span).await;
+        if result.is_ok() && step == 0 {
             self.refresh_status(row).await;
         }
         let progress = match result {
-            Ok(()) => self.log(&row.id, number, LogKind::UndoFinished, "").await?,
-            Err(why) => self.log(&row.id, number, LogKind::UndoFailed, &why.to_string()).await?,
+            Ok(()) => self.log(&row.id, step, LogKind::UndoFinished, "").await?,
+            Err(error) => self.log(&row.id, step, LogKind::UndoFailed, &error.to_string()).await?,
         };
-        Ok(if progress.state.active() { Pass::Again } else { Pass::Rests })
+        Ok(if progress.state.is_active() { PassOutcome::Continue } else { PassOutcome::Idle })
     }
 
     /// Called before the last log entry, so that a client that sees the operation end also sees its result.
@@ -356,7 +370,7 @@ impl Engine {
 
     async fn progress(&self, row: &OperationRow) -> Result<Progress, OperationError> {
         let log = self.0.store.log(&row.id).await?;
-        Progress::replay(row.step_count as usize, &log).map_err(OperationError::NotNow)
+        Progress::replay(row.step_count as usize, &log).map_err(OperationError::InvalidState)
     }
 
     async fn log(
@@ -367,20 +381,20 @@ impl Engine {
         detail: &str,
     ) -> Result<Progress, OperationError> {
         let mut tx = self.0.store.begin().await?;
-        let (entry, progress) = tx.append_log(id, index(step), kind, detail, self.now()).await?;
-        if !progress.state.active() {
-            self.audit_rest(&mut tx, id, &progress, detail).await?;
+        let (entry, progress) = tx.append_log(id, step_index(step), kind, detail, self.now()).await?;
+        if !progress.state.is_active() {
+            self.audit_outcome(&mut tx, id, &progress, detail).await?;
         }
         tx.commit().await?;
-        self.abort_if_told();
-        self.0.events.moved(id, Some(&entry), &progress);
+        self.abort_if_due();
+        self.0.events.progress_changed(id, Some(&entry), &progress);
         Ok(progress)
     }
 
-    fn abort_if_told(&self) {
-        let left = &self.0.abort_after;
-        if left.load(Ordering::Relaxed) > 0 && left.fetch_sub(1, Ordering::Relaxed) == 1 {
-            (self.0.die)();
+    fn abort_if_due(&self) {
+        let remaining = &self.0.abort_after;
+        if remaining.load(Ordering::Relaxed) > 0 && remaining.fetch_sub(1, Ordering::Relaxed) == 1 {
+            (self.0.abort)();
         }
     }
 
@@ -389,18 +403,18 @@ impl Engine {
     }
 
     /// The agreement that a plan ends with, if it is about a cluster: its members, and those that may be silent.
-    fn agreement(plan: &Plan) -> Option<(&ClusterTarget, &[String])> {
-        let found = plan.effects().filter_map(|effect| match effect {
+    fn final_health_check(plan: &Plan) -> Option<(&ClusterTarget, &[String])> {
+        let waits = plan.effects().filter_map(|effect| match effect {
             Effect::Wait { condition: Condition::MembersAgree { cluster, down }, .. } => {
                 Some((cluster, down.as_slice()))
             }
             _ => None,
         });
-        found.last()
+        waits.last()
     }
 }
 
-fn index(step: usize) -> u32 {
+fn step_index(step: usize) -> u32 {
     u32::try_from(step).unwrap_or(u32::MAX)
 }
 
@@ -410,11 +424,11 @@ fn index(step: usize) -> u32 {
 /// Another console wrote it in a shape that this one does not know.
 pub fn parse_plan(row: &OperationRow) -> Result<Plan, OperationError> {
     serde_json::from_str(&row.plan_json)
-        .map_err(|e| OperationError::Store(StoreError::Corrupt { what: format!("plan of {}: {e}", row.id) }))
+        .map_err(|e| OperationError::Store(StoreError::Corrupt { detail: format!("plan of {}: {e}", row.id) }))
 }
 
 /// The plan of a row, if this console can run it; the error says in words why not.
-pub(crate) fn runnable(row: &OperationRow) -> Result<Plan, String> {
+pub(crate) fn runnable_plan(row: &OperationRow) -> Result<Plan, String> {
     if !kinds::is_known(&row.kind, row.kind_version) {
         let (version, kind) = (row.kind_version, &row.kind);
         return Err(format!(

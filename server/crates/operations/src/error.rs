@@ -13,7 +13,7 @@ pub enum PlanError {
     Invalid(Vec<FieldError>),
     /// The parameters are not of the kind's shape.
     #[error("invalid parameters for this operation: {0}")]
-    Shape(String),
+    Malformed(String),
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -48,20 +48,20 @@ pub enum OperationError {
         source: RemoteError,
     },
     /// The console does not know the host any more, or may not use it.
-    #[error("{host}: {why}")]
+    #[error("{host}: {reason}")]
     Inventory {
         /// Name or id.
         host: String,
         /// Why.
-        why: String,
+        reason: String,
     },
     /// A condition did not come true in time.
-    #[error("timed out after {seconds} s: {last}")]
-    Waited {
+    #[error("timed out after {seconds} s: {last_reason}")]
+    Timeout {
         /// How long.
         seconds: u32,
         /// What was seen last.
-        last: String,
+        last_reason: String,
     },
     /// The cluster answered, and not as it must.
     #[error("{0}")]
@@ -86,7 +86,7 @@ pub enum OperationError {
     Store(#[from] StoreError),
     /// The order of the log was wrong, or the choice is not open now.
     #[error("{0}")]
-    NotNow(String),
+    InvalidState(String),
     /// There is no such operation.
     #[error("operation {0} not found")]
     NotFound(OperationId),
@@ -94,7 +94,7 @@ pub enum OperationError {
 
 impl OperationError {
     /// Whether trying again soon can help without anybody doing anything.
-    pub fn transient(&self) -> bool {
-        matches!(self, Self::Host { source, .. } if source.transient()) || matches!(self, Self::JobLost { .. })
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Self::Host { source, .. } if source.is_transient()) || matches!(self, Self::JobLost { .. })
     }
 }

@@ -4,14 +4,14 @@
 
 use crate::{
     context::Planner,
-    effect::{Action, Condition, Effect, Place, Run},
+    effect::{Action, Condition, Effect, LaneLocation, Run},
     error::OperationError,
     plan::Lane,
     render, shell,
 };
 use futures::future::BoxFuture;
-use quorate_domain::{ClusterId, OperationId, operation::Counted};
-use quorate_remote::{Command, Host, PushTo, PutFile, releases};
+use quorate_domain::{ClusterId, OperationId, operation::StepProgress};
+use quorate_remote::{Command, FileDestination, Host, PutFile, releases};
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -23,23 +23,23 @@ mod etcd_calls;
 mod failure;
 mod jobs;
 mod key_calls;
+mod line_buffer;
 mod member_calls;
 mod outage;
 mod pki_calls;
-mod printed;
-mod served;
+mod served_certificate;
 mod snapshot_calls;
 mod space_calls;
 mod version_calls;
 
 /// Takes lines of output as they come: host name, text, and the progress that the line reports.
-pub type OutputSink = Arc<dyn Fn(&str, String, Option<Counted>) + Send + Sync>;
+pub type OutputSink = Arc<dyn Fn(&str, String, Option<StepProgress>) + Send + Sync>;
 /// Answers whether somebody asked to cancel. What takes long and can stop halfway asks between its parts.
-pub type CancelAsk = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
+pub type CancelCheck = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
 /// One step of one operation, as the executor needs to know it.
 #[derive(Clone)]
-pub struct Task {
+pub struct StepContext {
     /// The operation.
     pub operation: OperationId,
     /// The cluster it is about or will make.
@@ -49,12 +49,12 @@ pub struct Task {
     /// Where output goes: host name, line.
     pub output: OutputSink,
     /// Whether it is to stop.
-    pub cancelled: CancelAsk,
+    pub cancelled: CancelCheck,
 }
 
 /// What a lane does in one of its two directions.
 #[derive(Clone, Copy)]
-pub struct Work<'a> {
+pub struct LaneWork<'a> {
     /// When this holds, there is nothing to do.
     pub unless: Option<&'a Condition>,
     /// What is done, in order.
@@ -63,14 +63,14 @@ pub struct Work<'a> {
     pub undoes: &'a [Action],
 }
 
-impl<'a> Work<'a> {
+impl<'a> LaneWork<'a> {
     /// What `lane` is for.
     pub fn forward(lane: &'a Lane) -> Self {
         Self { unless: lane.unless.as_ref(), actions: &lane.actions, undoes: &[] }
     }
 
     /// What takes it back.
-    pub fn back(lane: &'a Lane) -> Self {
+    pub fn rollback(lane: &'a Lane) -> Self {
         Self { unless: lane.undo_unless.as_ref(), actions: &lane.undo, undoes: &lane.actions }
     }
 }
@@ -82,21 +82,21 @@ pub trait Executor: Send + Sync {
     ///
     /// # Errors
     /// The first action that did not do; `Cancelled` only where `task` said so.
-    async fn run(&self, task: &Task, place: &Place, work: Work<'_>) -> Result<(), OperationError>;
+    async fn run(&self, task: &StepContext, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError>;
 
     /// Prints what helps to understand a failure; failures of its own do not matter.
-    async fn diagnose(&self, task: &Task, place: &Place, commands: &[Run]);
+    async fn diagnose(&self, task: &StepContext, location: &LaneLocation, commands: &[Run]);
 }
 
 /// Runs lanes over SSH and etcd.
 #[async_trait::async_trait]
 impl Executor for Planner {
-    async fn run(&self, task: &Task, place: &Place, work: Work<'_>) -> Result<(), OperationError> {
-        StepExecutor { planner: self.clone(), task: task.clone() }.run(place, work).await
+    async fn run(&self, task: &StepContext, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError> {
+        StepExecutor { planner: self.clone(), task: task.clone() }.run(location, work).await
     }
 
-    async fn diagnose(&self, task: &Task, place: &Place, commands: &[Run]) {
-        StepExecutor { planner: self.clone(), task: task.clone() }.diagnose(place, commands).await;
+    async fn diagnose(&self, task: &StepContext, location: &LaneLocation, commands: &[Run]) {
+        StepExecutor { planner: self.clone(), task: task.clone() }.diagnose(location, commands).await;
     }
 }
 
@@ -106,24 +106,24 @@ pub struct StepExecutor {
     /// Hosts, clusters, SSH.
     pub planner: Planner,
     /// The step.
-    pub task: Task,
+    pub task: StepContext,
 }
 
 /// The minimum number of attempts when the connection to a host breaks.
-pub const TRIES: u32 = 3;
+pub const MIN_ATTEMPTS: u32 = 3;
 /// The pause between two polls of a wait: a twentieth of the time waited so far, within these limits.
-const SHORTEST_POLL: Duration = Duration::from_millis(25);
-const LONGEST_POLL: Duration = Duration::from_millis(500);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(25);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// What may take longer than this many seconds is left when somebody cancels; any other wait ends soon by itself.
-const SHORT_WAIT: u32 = 300;
+const SHORT_WAIT_SECONDS: u32 = 300;
 /// How often at most a wait says what it waits for.
-const SAID_EVERY: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long pushing an archive of some 25 MB may take over a slow line.
 const PUSH_DEADLINE: Duration = Duration::from_secs(900);
 
 /// How long what was `tried` so many times waits until it is tried again.
-pub fn pause_after(tried: u32) -> Duration {
-    Duration::from_millis(500 << tried)
+pub fn retry_delay(attempt: u32) -> Duration {
+    Duration::from_millis(500 << attempt)
 }
 
 impl StepExecutor {
@@ -132,145 +132,151 @@ impl StepExecutor {
     ///
     /// # Errors
     /// The first action that did not do.
-    pub async fn run(&self, place: &Place, work: Work<'_>) -> Result<(), OperationError> {
+    pub async fn run(&self, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError> {
         let mut outage = outage::Outage::default();
         loop {
-            match self.run_once(place, work).await {
-                Err(error) if error.transient() => self.before_retry(place, &mut outage, error).await?,
+            match self.run_once(location, work).await {
+                Err(error) if error.is_transient() => self.before_retry(location, &mut outage, error).await?,
                 result => return result,
             }
         }
     }
 
     /// Prints what helps to understand a failure; failures of its own do not matter.
-    pub async fn diagnose(&self, place: &Place, commands: &[Run]) {
+    pub async fn diagnose(&self, location: &LaneLocation, commands: &[Run]) {
         for run in commands {
-            if let Err(error) = self.command(place, run).await {
-                self.say(place, format!("cannot collect diagnostics: {error}"));
+            if let Err(error) = self.run_command(location, run).await {
+                self.print(location, format!("cannot collect diagnostics: {error}"));
             }
         }
     }
 
-    async fn run_once(&self, place: &Place, work: Work<'_>) -> Result<(), OperationError> {
-        let Work { unless, actions, undoes } = work;
+    async fn run_once(&self, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError> {
+        let LaneWork { unless, actions, undoes } = work;
         if let Some(condition) = unless
-            && self.holds(place, condition).await?.is_ok()
+            && self.evaluate(location, condition).await?.is_ok()
         {
-            self.say(place, format!("skipped, because {}", render::condition_words(condition)));
-            for (number, action) in actions.iter().enumerate() {
-                self.drop_ended_job(place, &action.effect, number).await?;
+            self.print(location, format!("skipped, because {}", render::describe_condition(condition)));
+            for (action_index, action) in actions.iter().enumerate() {
+                self.clear_finished_job(location, &action.effect, action_index).await?;
             }
             return Ok(());
         }
         // Where nothing is taken back, what runs harms nothing.
         if !actions.is_empty() {
-            self.let_jobs_end(place, undoes).await?;
+            self.wait_for_jobs(location, undoes).await?;
         }
-        for (number, action) in actions.iter().enumerate() {
+        for (action_index, action) in actions.iter().enumerate() {
             if let Some(condition) = &action.unless
-                && self.holds(place, condition).await?.is_ok()
+                && self.evaluate(location, condition).await?.is_ok()
             {
-                self.say(place, format!("skipped, because {}", render::condition_words(condition)));
-                self.drop_ended_job(place, &action.effect, number).await?;
+                self.print(location, format!("skipped, because {}", render::describe_condition(condition)));
+                self.clear_finished_job(location, &action.effect, action_index).await?;
                 continue;
             }
-            self.effect_with_retries(place, &action.effect, number).await?;
+            self.effect_with_retries(location, &action.effect, action_index).await?;
         }
         Ok(())
     }
 
-    fn say(&self, place: &Place, line: String) {
-        (self.task.output)(&render::output_host(place), line, None);
+    fn print(&self, location: &LaneLocation, line: String) {
+        (self.task.output)(&render::output_host(location), line, None);
     }
 
-    fn report_progress(&self, place: &Place, progress: Counted) {
-        (self.task.output)(&render::output_host(place), progress.to_string(), Some(progress));
+    fn report_progress(&self, location: &LaneLocation, progress: StepProgress) {
+        (self.task.output)(&render::output_host(location), progress.to_string(), Some(progress));
     }
 
-    async fn effect(&self, place: &Place, effect: &Effect, number: usize) -> Result<(), OperationError> {
+    async fn run_effect(
+        &self,
+        location: &LaneLocation,
+        effect: &Effect,
+        action_index: usize,
+    ) -> Result<(), OperationError> {
         match effect {
-            Effect::Run(run) if run.job => self.job(place, run, number).await,
-            Effect::Run(run) => self.command(place, run).await,
+            Effect::Run(run) if run.job => self.run_job(location, run, action_index).await,
+            Effect::Run(run) => self.run_command(location, run).await,
             Effect::PutFile { path, owner, group, mode, content, .. } => {
-                let (name, host) = self.host(place).await?;
+                let (name, host) = self.connect_host(location).await?;
                 let file = PutFile { path, owner, group, mode: *mode, content: content.as_bytes() };
                 host.put_file(&file).await.map_err(|source| OperationError::Host { host: name, source })?;
-                self.say(place, format!("wrote {path} ({owner}:{group} {mode:04o}, {} bytes)", content.len()));
+                self.print(location, format!("wrote {path} ({owner}:{group} {mode:04o}, {} bytes)", content.len()));
                 Ok(())
             }
             Effect::PushArchive { version, arch, sha256, base_url, path } => {
-                let (name, host) = self.host(place).await?;
-                let wrap = |source| OperationError::Host { host: name.clone(), source };
+                let (name, host) = self.connect_host(location).await?;
+                let host_error = |source| OperationError::Host { host: name.clone(), source };
                 let cache = self.planner.inventory.release_cache();
-                let release =
-                    releases::fetch_release(base_url, *version, *arch, &cache, &mut |_| {}).await.map_err(wrap)?;
+                let release = releases::fetch_release(base_url, *version, *arch, &cache, &mut |_| {})
+                    .await
+                    .map_err(host_error)?;
                 if release.sha256 != *sha256 {
-                    let why = format!(
+                    let message = format!(
                         "archive checksum mismatch: SHA-256 is {}, expected {sha256}. Review the plan again",
                         release.sha256
                     );
-                    return Err(OperationError::Verify(why));
+                    return Err(OperationError::Verify(message));
                 }
-                let to = PushTo { path, owner: "root", group: "root", mode: 0o600 };
-                host.push_file(&release.path, &to, PUSH_DEADLINE, &mut |_| {}).await.map_err(wrap)?;
-                self.say(place, format!("uploaded {}.tar.gz to {path}", version.archive_stem(*arch)));
+                let destination = FileDestination { path, owner: "root", group: "root", mode: 0o600 };
+                host.push_file(&release.path, &destination, PUSH_DEADLINE, &mut |_| {}).await.map_err(host_error)?;
+                self.print(location, format!("uploaded {}.tar.gz to {path}", version.archive_stem(*arch)));
                 Ok(())
             }
-            Effect::Guard { condition, otherwise } => self.guard(place, condition, otherwise).await,
-            Effect::Wait { condition, deadline_seconds } => self.wait(place, condition, *deadline_seconds).await,
-            Effect::Canary { cluster, key } => self.canary(place, cluster, key).await,
+            Effect::Guard { condition, otherwise } => self.guard(location, condition, otherwise).await,
+            Effect::Wait { condition, deadline_seconds } => self.wait(location, condition, *deadline_seconds).await,
+            Effect::Canary { cluster, key } => self.run_canary(location, cluster, key).await,
             Effect::ClearAlarms { cluster, quota, corrupt } => {
-                self.clear_alarms(place, cluster, quota.0, *corrupt).await
+                self.clear_alarms(location, cluster, quota.0, *corrupt).await
             }
-            Effect::Keys { cluster, call } => self.keys_call(place, cluster, call).await,
-            Effect::Auth { cluster, call } => self.auth_call(place, cluster, call).await,
-            Effect::Space { cluster, call } => self.space_call(place, cluster, call).await,
-            Effect::SaveMembers { cluster } => self.save_members(place, cluster).await,
-            Effect::Downgrade { cluster, to } => self.set_downgrade(place, cluster, *to).await,
-            Effect::Snapshot(work) => self.snapshot_work(place, work).await,
-            Effect::Pki(work) => self.pki_work(place, work).await,
+            Effect::Keys { cluster, call } => self.keys_call(location, cluster, call).await,
+            Effect::Auth { cluster, call } => self.auth_call(location, cluster, call).await,
+            Effect::Space { cluster, call } => self.space_call(location, cluster, call).await,
+            Effect::SaveMembers { cluster } => self.save_members(location, cluster).await,
+            Effect::Downgrade { cluster, to: destination } => self.set_downgrade(location, cluster, *destination).await,
+            Effect::Snapshot(work) => self.snapshot_work(location, work).await,
+            Effect::Pki(work) => self.pki_work(location, work).await,
             Effect::SshKey(work) => {
-                let host = if let Place::Host { id, .. } = place { Some(id) } else { None };
-                let done = self.planner.inventory.ssh_key_work(&self.task.operation, host, *work).await;
-                done.map_err(OperationError::Verify)?.into_iter().for_each(|line| self.say(place, line));
+                let host = if let LaneLocation::Host { id, .. } = location { Some(id) } else { None };
+                let result = self.planner.inventory.run_ssh_key_work(&self.task.operation, host, *work).await;
+                result.map_err(OperationError::Verify)?.into_iter().for_each(|line| self.print(location, line));
                 Ok(())
             }
             Effect::Member { cluster, call, deadline_seconds } => {
-                self.member_call(place, cluster, call, seconds(*deadline_seconds)).await
+                self.member_call(location, cluster, call, seconds(*deadline_seconds)).await
             }
             Effect::RegisterCluster(_)
             | Effect::ForgetCluster { .. }
             | Effect::UpdateCluster(_)
-            | Effect::LeaveHostTask(_)
-            | Effect::CloseHostTask(_) => self.note(place, effect).await.map_err(OperationError::Verify),
+            | Effect::CreateHostTask(_)
+            | Effect::CloseHostTask(_) => self.update_inventory(location, effect).await.map_err(OperationError::Verify),
         }
     }
 
     /// What the console notes for itself.
-    async fn note(&self, place: &Place, effect: &Effect) -> Result<(), String> {
+    async fn update_inventory(&self, location: &LaneLocation, effect: &Effect) -> Result<(), String> {
         let inventory = &self.planner.inventory;
-        if let Effect::CloseHostTask(part) = effect {
+        if let Effect::CloseHostTask(cleanup) = effect {
             // Of a host, whatever became of the cluster.
-            return inventory.close_host_task(part).await;
+            return inventory.close_host_task(cleanup).await;
         }
         let id = self.task.cluster.as_ref().ok_or("the operation has no cluster ID")?;
         match effect {
             Effect::RegisterCluster(new) => {
                 inventory.register_cluster(id, new).await?;
-                self.say(place, format!("added {} to the console", new.name));
+                self.print(location, format!("added {} to the console", new.name));
             }
             Effect::ForgetCluster { name } => {
-                inventory.forget_cluster(id).await?;
-                self.say(place, format!("removed {name} from the console"));
+                inventory.unregister_cluster(id).await?;
+                self.print(location, format!("removed {name} from the console"));
             }
             Effect::UpdateCluster(update) => inventory.update_cluster(id, update).await?,
-            Effect::LeaveHostTask(part) => {
-                inventory.leave_host_task(&self.task.operation, id, part).await?;
-                self.say(
-                    place,
+            Effect::CreateHostTask(cleanup) => {
+                inventory.create_host_task(&self.task.operation, id, cleanup).await?;
+                self.print(
+                    location,
                     format!(
                         "if {} is unreachable, the console finishes the cleanup when the host is back online",
-                        part.host_name
+                        cleanup.host_name
                     ),
                 );
             }
@@ -279,38 +285,42 @@ impl StepExecutor {
         Ok(())
     }
 
-    async fn host(&self, place: &Place) -> Result<(String, Arc<Host>), OperationError> {
-        match place {
-            Place::Host { id, name } => Ok((name.clone(), self.planner.connect(id, name).await?)),
-            Place::Cluster { .. } | Place::Console => {
-                Err(OperationError::Inventory { host: place.name().to_owned(), why: "not a host".into() })
+    async fn connect_host(&self, location: &LaneLocation) -> Result<(String, Arc<Host>), OperationError> {
+        match location {
+            LaneLocation::Host { id, name } => Ok((name.clone(), self.planner.connect(id, name).await?)),
+            LaneLocation::Cluster { .. } | LaneLocation::Console => {
+                Err(OperationError::Inventory { host: location.name().to_owned(), reason: "not a host".into() })
             }
         }
     }
 
-    async fn command(&self, place: &Place, run: &Run) -> Result<(), OperationError> {
-        let (name, host) = self.host(place).await?;
-        let shown = shell::line(&run.argv);
-        self.say(place, format!("$ {shown}"));
+    async fn run_command(&self, location: &LaneLocation, run: &Run) -> Result<(), OperationError> {
+        let (name, host) = self.connect_host(location).await?;
+        let command_line = shell::command_line(&run.argv);
+        self.print(location, format!("$ {command_line}"));
         let mut command = Command::new(run.argv.iter().cloned()).root().deadline(seconds(run.deadline_seconds));
-        if let Some(text) = &run.stdin {
-            command = command.stdin(text.clone().into_bytes());
+        if let Some(redacted) = &run.stdin {
+            command = command.stdin(redacted.clone().into_bytes());
         }
         let output = host.run(command).await.map_err(|source| OperationError::Host { host: name, source })?;
-        let text = |bytes: &[u8]| host.redact(String::from_utf8_lossy(bytes).into_owned());
-        let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
+        let redacted = |bytes: &[u8]| host.redact(String::from_utf8_lossy(bytes).into_owned());
+        let (stdout, stderr) = (redacted(&output.stdout), redacted(&output.stderr));
         for line in stdout.lines().chain(stderr.lines()) {
-            self.say(place, line.to_owned());
+            self.print(location, line.to_owned());
         }
-        accept(run, shown, output.status, &stderr)
+        check_exit_status(run, command_line, output.status, &stderr)
     }
 
     /// Whether `condition` holds; the inner error says in words why not.
     ///
     /// # Errors
     /// It could not be observed.
-    async fn holds(&self, place: &Place, condition: &Condition) -> Result<Result<(), String>, OperationError> {
-        let (argv, wanted) = match condition {
+    async fn evaluate(
+        &self,
+        location: &LaneLocation,
+        condition: &Condition,
+    ) -> Result<Result<(), String>, OperationError> {
+        let (argv, expected) = match condition {
             Condition::Succeeds { argv } => (argv, ""),
             Condition::Prints { argv, text } => (argv, text.as_str()),
             Condition::MembersAgree { cluster, down } => return Ok(self.members_agree(cluster, down).await),
@@ -321,55 +331,64 @@ impl StepExecutor {
                 return Ok(self.planner.probe_quorum(cluster, off).await.majority.map_or(Ok(()), Err));
             }
             Condition::Serves { cluster, member, peer, path } => {
-                return self.serves(place, (cluster, member, *peer), path).await;
+                return self.check_served_certificate(location, (cluster, member, *peer), path).await;
             }
-            Condition::Leads { cluster, member } => return Ok(self.leads(cluster, member).await),
-            Condition::Version { cluster, state } => return self.version_is(cluster, state).await,
+            Condition::Leads { cluster, member } => return Ok(self.check_leader(cluster, member).await),
+            Condition::Version { cluster, state } => return self.check_version(cluster, state).await,
             Condition::CanStop { cluster, member } => return Ok(self.can_stop(cluster, member).await),
             Condition::ContentIs { cluster, member, content, revision } => {
-                return Ok(self.content_is(cluster, member, content, *revision).await);
+                return Ok(self.check_content(cluster, member, content, *revision).await);
             }
         };
-        let (name, host) = self.host(place).await?;
+        let (name, host) = self.connect_host(location).await?;
         let command = Command::new(argv.iter().cloned()).root().deadline(Duration::from_secs(15));
         let output = host.run(command).await.map_err(|source| OperationError::Host { host: name, source })?;
-        let printed = String::from_utf8_lossy(&output.stdout);
-        Ok(if output.status == 0 && printed.contains(wanted) {
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        Ok(if output.status == 0 && stdout.contains(expected) {
             Ok(())
         } else {
-            Err(format!("{} exited with status {}", shell::line(argv), output.status))
+            Err(format!("{} exited with status {}", shell::command_line(argv), output.status))
         })
     }
 
-    async fn wait(&self, place: &Place, condition: &Condition, limit: u32) -> Result<(), OperationError> {
-        let begun = Instant::now();
-        let (mut said, mut said_at) = (String::new(), None::<Instant>);
+    async fn wait(
+        &self,
+        location: &LaneLocation,
+        condition: &Condition,
+        timeout_seconds: u32,
+    ) -> Result<(), OperationError> {
+        let started = Instant::now();
+        let (mut reported, mut reported_at) = (String::new(), None::<Instant>);
         loop {
-            let last = match self.holds(place, condition).await {
+            let last_reason = match self.evaluate(location, condition).await {
                 Ok(Ok(())) => {
-                    self.say(
-                        place,
-                        format!("after {:.1} s: {}", begun.elapsed().as_secs_f32(), render::condition_words(condition)),
+                    self.print(
+                        location,
+                        format!(
+                            "after {:.1} s: {}",
+                            started.elapsed().as_secs_f32(),
+                            render::describe_condition(condition)
+                        ),
                     );
                     return Ok(());
                 }
-                Ok(Err(why)) => why,
-                Err(error) if error.transient() => error.to_string(),
+                Ok(Err(reason)) => reason,
+                Err(error) if error.is_transient() => error.to_string(),
                 Err(error) => return Err(error),
             };
-            if begun.elapsed() >= seconds(limit) {
-                return Err(OperationError::Waited { seconds: limit, last });
+            if started.elapsed() >= seconds(timeout_seconds) {
+                return Err(OperationError::Timeout { seconds: timeout_seconds, last_reason });
             }
             // A learner has an hour to get the log: whoever gives up on its host must not wait for that with the cluster claimed.
-            if limit > SHORT_WAIT && (self.task.cancelled)().await {
+            if timeout_seconds > SHORT_WAIT_SECONDS && (self.task.cancelled)().await {
                 return Err(OperationError::Cancelled);
             }
             // A number that moves is told now and then, not each time it is looked at.
-            if last != said && said_at.is_none_or(|at| at.elapsed() >= SAID_EVERY) {
-                self.say(place, format!("waiting: {last}"));
-                (said, said_at) = (last, Some(Instant::now()));
+            if last_reason != reported && reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
+                self.print(location, format!("waiting: {last_reason}"));
+                (reported, reported_at) = (last_reason, Some(Instant::now()));
             }
-            tokio::time::sleep((begun.elapsed() / 20).clamp(SHORTEST_POLL, LONGEST_POLL)).await;
+            tokio::time::sleep((started.elapsed() / 20).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
         }
     }
 }
@@ -378,16 +397,16 @@ fn seconds(n: u32) -> Duration {
     Duration::from_secs(n.into())
 }
 
-fn accept(run: &Run, command: String, status: i32, printed: &str) -> Result<(), OperationError> {
+fn check_exit_status(run: &Run, command: String, status: i32, output: &str) -> Result<(), OperationError> {
     if status == 0 || run.also_ok.contains(&status) {
         return Ok(());
     }
-    let lines: Vec<&str> = printed.lines().collect();
+    let lines: Vec<&str> = output.lines().collect();
     let tail = lines[lines.len().saturating_sub(5)..].join(" / ");
-    let printed = if tail.is_empty() { "no output".to_owned() } else { tail };
-    let stderr = match failure::why(&run.argv, status, &printed) {
-        Some(why) => format!("{why}. {printed}"),
-        None => printed,
+    let output = if tail.is_empty() { "no output".to_owned() } else { tail };
+    let stderr = match failure::explain(&run.argv, status, &output) {
+        Some(reason) => format!("{reason}. {output}"),
+        None => output,
     };
     Err(OperationError::Command { command, status, stderr })
 }
@@ -397,10 +416,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unexpected_status_carries_the_last_lines() {
-        let run = Run::new(["x"]).also_ok(5);
-        assert!(accept(&run, "x".into(), 5, "").is_ok());
-        let error = accept(&run, "x".into(), 1, "a\nb").expect_err("fails").to_string();
+    fn unexpected_exit_status_includes_the_last_output_lines() {
+        let run = Run::new(["x"]).allow_status(5);
+        assert!(check_exit_status(&run, "x".into(), 5, "").is_ok());
+        let error = check_exit_status(&run, "x".into(), 1, "a\nb").expect_err("fails").to_string();
         assert!(error.contains("status 1") && error.contains("a / b"), "{error}");
     }
 }

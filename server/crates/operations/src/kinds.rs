@@ -13,13 +13,13 @@ pub mod import_keys;
 pub mod install_cluster;
 pub mod move_leader;
 pub mod promote_member;
+pub mod quorum_recovery;
 pub mod reclaim_space;
 pub mod remove_member;
 pub mod renew_certificates;
 pub mod repair_corruption;
 pub mod repair_drift;
 pub mod replace_member;
-pub mod rescue_cluster;
 pub mod restore_in_place;
 pub mod restore_new;
 pub mod return_from_restore;
@@ -38,7 +38,7 @@ use futures::future::BoxFuture;
 use quorate_domain::{
     names::check_name,
     operation::{OperationKind, OperationParams},
-    patroni::Gap,
+    patroni::WriteOutage,
 };
 use serde::Serialize;
 
@@ -68,7 +68,7 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
         P::RepairCorruption(params) => Box::pin(repair_corruption::plan(planner, params)),
         P::RepairDrift(params) => Box::pin(repair_drift::plan(planner, params)),
         P::ReplaceMember(params) => Box::pin(replace_member::plan(planner, params)),
-        P::RescueCluster(params) => Box::pin(rescue_cluster::plan(planner, params)),
+        P::RescueCluster(params) => Box::pin(quorum_recovery::plan(planner, params)),
         P::RestoreInPlace(params) => Box::pin(restore_in_place::plan(planner, params)),
         P::RestoreNew(params) => Box::pin(restore_new::plan(planner, params)),
         P::ReturnFromRestore(params) => Box::pin(return_from_restore::plan(planner, params)),
@@ -84,7 +84,7 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
 }
 
 /// How long a client's writes can be interrupted while `plan` runs.
-pub(crate) fn gap(kind: OperationKind, plan: &Plan) -> Gap {
+pub(crate) fn write_interruption(kind: OperationKind, plan: &Plan) -> WriteOutage {
     use OperationKind as K;
     match kind {
         // A restart needs a typed confirmation if no voter can take over.
@@ -99,15 +99,15 @@ pub(crate) fn gap(kind: OperationKind, plan: &Plan) -> Gap {
         | K::UpgradeCluster
         | K::DowngradeCluster => {
             if plan.confirm.is_some() {
-                Gap::Seconds(10)
+                WriteOutage::Seconds(10)
             } else {
-                Gap::HANDOVER
+                WriteOutage::LEADER_TRANSFER
             }
         }
         // These wait for a user to open the cluster.
-        K::RescueCluster | K::RestoreInPlace => Gap::Seconds(600),
-        K::ReturnFromRestore => Gap::Seconds(60),
-        K::UninstallCluster => Gap::ForGood,
+        K::RescueCluster | K::RestoreInPlace => WriteOutage::Seconds(600),
+        K::ReturnFromRestore => WriteOutage::Seconds(60),
+        K::UninstallCluster => WriteOutage::Permanent,
         K::AdoptCluster
         | K::Compact
         | K::CopyKeys
@@ -125,7 +125,7 @@ pub(crate) fn gap(kind: OperationKind, plan: &Plan) -> Gap {
         | K::RestoreNew
         | K::RotateSshKey
         | K::SetAuthentication
-        | K::ShrinkCluster => Gap::HANDOVER,
+        | K::ShrinkCluster => WriteOutage::LEADER_TRANSFER,
     }
 }
 
@@ -135,21 +135,21 @@ pub(crate) fn is_known(name: &str, version: u32) -> bool {
 }
 
 /// A plan of `kind` about the cluster of `scene`, with the completed parameters and no steps yet.
-fn done(
+fn base_plan(
     kind: OperationKind,
-    scene: &PlanningContext,
+    context: &PlanningContext,
     title: String,
     params: &impl Serialize,
 ) -> Result<Plan, PlanError> {
-    let params = serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?;
-    Ok(scene.plan(kind, title, params))
+    let params = serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?;
+    Ok(context.plan(kind, title, params))
 }
 
 /// Fills in the name of what a change keeps on hosts: the day and eight random digits.
 ///
 /// # Errors
 /// A given one that is no plain name.
-fn token(planner: &Planner, token: &mut String) -> Result<(), PlanError> {
+fn ensure_token(planner: &Planner, token: &mut String) -> Result<(), PlanError> {
     if token.is_empty() {
         let day = planner.inventory.now().to_utc_text()[..10].replace('-', "");
         *token = format!("{day}-{}", hex::encode(&planner.inventory.random()[..4]));

@@ -7,31 +7,33 @@ pub(crate) mod alarms;
 mod conf;
 mod hosts;
 pub(crate) mod join;
+mod planning_context;
 mod reconfigure;
 #[cfg(test)]
 pub(crate) mod sample;
-mod scene;
 
-pub(crate) use alarms::{agreement_step, let_through, only_alarms};
-pub(crate) use conf::{as_existing, endpoints, initial_cluster, set, update_others, write};
-pub(crate) use hosts::{addresses_of, has_address, host_of, only_local};
+pub(crate) use alarms::{agreement_step, all_alarms_match, allow_despite_alarms};
+pub(crate) use conf::{
+    endpoints, existing_cluster_settings, initial_cluster, settings_actions, settings_lane, update_others,
+};
+pub(crate) use hosts::{addresses_of, has_address, host_of, is_loopback_url};
+pub(crate) use planning_context::{ClusterMember, PlanningContext, load_record, quorum_check};
 pub(crate) use reconfigure::{guarded_restart, while_running, write_and_restart};
-pub(crate) use scene::{PlanningContext, Seat, record, ruling};
 
 use crate::{
-    effect::{Action, ClusterTarget, Condition, Effect, MemberCall, Place, Run},
+    effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, MemberCall, Run},
     plan::{Lane, Step},
-    steps::{Part, service},
+    steps::{ReversibleActions, service},
 };
 use quorate_domain::{
     cluster::MemberRole,
     plan::{Check, Verdict},
-    quorum::Change,
+    quorum::MembershipChange,
 };
 
 /// How far behind the leader a learner may be when it is promoted, in raft entries (our number; etcd only wants nine
 /// tenths of the leader's log, which can be a million entries short).
-pub(crate) const CAUGHT_UP_ENTRIES: u64 = 500;
+pub(crate) const MAX_PROMOTION_LAG: u64 = 500;
 /// How long a learner may take to get the log: a snapshot of 8 GiB at 10 MB/s takes a quarter of an hour.
 const CATCH_UP_SECONDS: u32 = 3600;
 /// A request that changes members: etcd wants voters connected for five seconds, and says no until they are.
@@ -47,70 +49,86 @@ pub(crate) fn call_step(
     call: MemberCall,
     undo: Option<MemberCall>,
 ) -> Step {
-    let part = Part {
-        actions: vec![self::call(target, call)],
-        undo: undo.into_iter().map(|undo| self::call(target, undo)).collect(),
+    let actions = ReversibleActions {
+        actions: vec![self::call_action(target, call)],
+        undo: undo.into_iter().map(|undo| self::call_action(target, undo)).collect(),
     };
-    Step::of(key, title, vec![Lane::at(target.place(), part)])
+    Step::new(key, title, vec![Lane::new(target.location(), actions)])
 }
 
 /// A request that changes members, as an action.
-pub(crate) fn call(target: &ClusterTarget, call: MemberCall) -> Action {
+pub(crate) fn call_action(target: &ClusterTarget, call: MemberCall) -> Action {
     Effect::Member { cluster: target.clone(), call, deadline_seconds: CALL_SECONDS }.into()
 }
 
 /// Waits until `who` has nearly all of the leader's log.
-pub(crate) fn catch_up_step(target: &ClusterTarget, who: &crate::effect::MemberRef) -> Step {
-    let condition = Condition::CaughtUp { cluster: target.clone(), member: who.clone(), entries: CAUGHT_UP_ENTRIES };
+pub(crate) fn catch_up_step(target: &ClusterTarget, member: &crate::effect::MemberRef) -> Step {
+    let condition = Condition::CaughtUp { cluster: target.clone(), member: member.clone(), entries: MAX_PROMOTION_LAG };
     let wait = Effect::Wait { condition, deadline_seconds: CATCH_UP_SECONDS };
-    let part = Part { actions: vec![wait.into()], undo: Vec::new() };
-    let title = format!("Wait for {} to catch up", who.name);
-    Step::of(format!("catch_up_{}", who.name), title, vec![Lane::at(target.place(), part)])
+    let actions = ReversibleActions { actions: vec![wait.into()], undo: Vec::new() };
+    let title = format!("Wait for {} to catch up", member.name);
+    Step::new(format!("catch_up_{}", member.name), title, vec![Lane::new(target.location(), actions)])
 }
 
 /// Whether a restart of any member stops writes once there are `new` voters more: with one or two there is none to spare.
-pub(crate) fn restart_is_an_outage(scene: &PlanningContext, new: usize) -> bool {
-    scene.voters() + new <= 2 && scene.roster.tolerance().has_quorum()
+pub(crate) fn restart_is_an_outage(context: &PlanningContext, new_voters: usize) -> bool {
+    context.voter_count() + new_voters <= 2 && context.roster.tolerance().has_quorum()
 }
 
 /// What the rules say to a restart of a member; an outage that is declared by typing the name is a warning.
-pub(crate) fn restart_ruling(scene: &PlanningContext, seat: &Seat) -> Check {
-    let mut ruling =
-        scene.ruling(&seat.name(), &Change::Restart(seat.listed.id), "Bring the other members back online first");
-    if restart_is_an_outage(scene, 0) && ruling.verdict == Verdict::Fail {
-        ruling.verdict = Verdict::Warn;
-        ruling.advice =
+pub(crate) fn restart_check(context: &PlanningContext, member: &ClusterMember) -> Check {
+    let mut check = context.quorum_check(
+        &member.name(),
+        &MembershipChange::Restart(member.listed.id),
+        "Bring the other members back online first",
+    );
+    if restart_is_an_outage(context, 0) && check.verdict == Verdict::Fail {
+        check.verdict = Verdict::Warn;
+        check.advice =
             "Writes are unavailable until the member is back online. Choose a time with low traffic, or add \
          members first"
                 .into();
     }
-    ruling
+    check
 }
 
 /// Restarts one member: hands the lead over if it has it, asks the rules (unless the outage was declared), restarts, and
 /// waits until all agree. `outage` is what [`restart_is_an_outage`] says of the cluster as it will be by then.
-pub(crate) fn restart_step(target: &ClusterTarget, down: &[String], seat: &Seat, host: Place, outage: bool) -> Step {
-    restart_of(seat, host, [before_restart(target, seat, outage), restarted(target, down, seat)].concat())
+pub(crate) fn restart_step(
+    target: &ClusterTarget,
+    down: &[String],
+    member: &ClusterMember,
+    host: LaneLocation,
+    outage: bool,
+) -> Step {
+    restart_step_with(
+        member,
+        host,
+        [before_restart(target, member, outage), restart_actions(target, down, member)].concat(),
+    )
 }
 
 /// The step that restarts a member by these actions.
-pub(crate) fn restart_of(seat: &Seat, host: Place, actions: Vec<Action>) -> Step {
-    let unit = seat.layout().unit;
-    let lane = Lane { diagnose: vec![service::journal(&unit)], ..Lane::at(host, Part { actions, undo: Vec::new() }) };
-    Step::of(format!("restart_{}", seat.name()), format!("Restart {}", seat.name()), vec![lane])
+pub(crate) fn restart_step_with(member: &ClusterMember, host: LaneLocation, actions: Vec<Action>) -> Step {
+    let unit = member.layout().unit;
+    let lane = Lane {
+        diagnose: vec![service::journal(&unit)],
+        ..Lane::new(host, ReversibleActions { actions, undo: Vec::new() })
+    };
+    Step::new(format!("restart_{}", member.name()), format!("Restart {}", member.name()), vec![lane])
 }
 
 /// What comes right before a restart: another member leads, and the rules allow it unless the outage was declared.
-pub(crate) fn before_restart(target: &ClusterTarget, seat: &Seat, outage: bool) -> Vec<Action> {
-    let who = seat.member();
+pub(crate) fn before_restart(target: &ClusterTarget, member: &ClusterMember, outage: bool) -> Vec<Action> {
+    let member_ref = member.member_ref();
     let mut actions = Vec::new();
     // One alone has nobody to hand over to.
-    if target.members.iter().any(|m| m.name != who.name) {
-        actions.push(call(target, MemberCall::StepAside(who.clone())));
+    if target.members.iter().any(|m| m.name != member_ref.name) {
+        actions.push(call_action(target, MemberCall::StepDown(member_ref.clone())));
     }
-    if !outage || !votes(seat) {
+    if !outage || !is_voter(member) {
         let guard = Effect::Guard {
-            condition: Condition::CanStop { cluster: target.clone(), member: who },
+            condition: Condition::CanStop { cluster: target.clone(), member: member_ref },
             otherwise:
                 "stopping this member now would cause quorum loss. Wait until the other members are healthy, then \
              retry"
@@ -122,38 +140,42 @@ pub(crate) fn before_restart(target: &ClusterTarget, seat: &Seat, outage: bool) 
 }
 
 /// The restart itself, and the agreement of all but `down` afterwards.
-pub(crate) fn restarted(target: &ClusterTarget, down: &[String], seat: &Seat) -> Vec<Action> {
-    vec![Run::new(["systemctl", "restart", &seat.layout().unit]).within(RESTART_SECONDS).into(), agree(target, down)]
+pub(crate) fn restart_actions(target: &ClusterTarget, down: &[String], member: &ClusterMember) -> Vec<Action> {
+    vec![
+        Run::new(["systemctl", "restart", &member.layout().unit]).with_timeout(RESTART_SECONDS).into(),
+        wait_for_agreement(target, down),
+    ]
 }
 
 /// Waits until exactly the members of `target` are in the cluster and all but `down` follow one leader.
-pub(crate) fn agree(target: &ClusterTarget, down: &[String]) -> Action {
+pub(crate) fn wait_for_agreement(target: &ClusterTarget, down: &[String]) -> Action {
     let condition = Condition::MembersAgree { cluster: target.clone(), down: down.to_vec() };
     Effect::Wait { condition, deadline_seconds: AGREE_SECONDS }.into()
 }
 
 /// The last step of every change: agreement, then a canary through every voter that is up.
 pub(crate) fn verify_step(target: &ClusterTarget, down: &[String], learners: &[String], token: &str) -> Step {
-    let reads = |name: &String| !down.contains(name) && !learners.contains(name);
-    let voters = target.members.iter().filter(|m| reads(&m.name)).cloned().collect();
+    let serves_reads = |name: &String| !down.contains(name) && !learners.contains(name);
+    let voters = target.members.iter().filter(|m| serves_reads(&m.name)).cloned().collect();
     let canary = Effect::Canary {
         cluster: ClusterTarget { members: voters, ..target.clone() },
         key: format!("quorate/canary/{token}"),
     };
-    let part = Part { actions: vec![agree(target, down), canary.into()], undo: Vec::new() };
+    let actions =
+        ReversibleActions { actions: vec![wait_for_agreement(target, down), canary.into()], undo: Vec::new() };
     let title = "Wait for a leader, then write a test key and read it from every voting member";
-    Step::of("verify", title, vec![Lane::at(target.place(), part)])
+    Step::new("verify", title, vec![Lane::new(target.location(), actions)])
 }
 
 /// Whether a seat votes.
-pub(crate) fn votes(seat: &Seat) -> bool {
-    seat.standing.role == MemberRole::Voter
+pub(crate) fn is_voter(member: &ClusterMember) -> bool {
+    member.state.role == MemberRole::Voter
 }
 
 /// The warning for a promotion that an upgrade to 3.6 would lose.
-pub(crate) fn promotion_mark(scene: &PlanningContext) -> Option<String> {
-    let version = scene.version();
-    version.forgets_promotions().then(|| {
+pub(crate) fn promotion_warning(context: &PlanningContext) -> Option<String> {
+    let version = context.version();
+    version.loses_learner_promotions().then(|| {
         format!(
             "etcd {version} does not save a learner's promotion in the v3 store. Upgrade to 3.5.32 or later \
          before you upgrade to 3.6"

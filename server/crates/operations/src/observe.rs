@@ -11,10 +11,10 @@ use crate::{
 use futures::future::{join_all, select_ok};
 use quorate_domain::{
     HostId, MemberId,
-    cluster::{ClusterMemberRecord, MemberRole, Reach, client_url},
+    cluster::{ClusterMemberRecord, ConnectionMode, MemberRole, client_url},
     host::HostSummary,
     names::split_url,
-    quorum::{Roster, Standing},
+    quorum::{MemberState, Roster},
     version::Version,
 };
 use quorate_etcd::{
@@ -27,57 +27,57 @@ use tokio::time::timeout;
 /// What one member may take to answer.
 const DEADLINE: Duration = Duration::from_secs(2);
 /// What the way to it may take: a host that is gone must not hold up what the others say.
-const WAY: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where a member listens that is not open to clients.
 pub(crate) const LOOPBACK: &str = "127.0.0.1";
 
 /// A cluster as its members say it is at one moment.
 #[derive(Clone, Debug)]
-pub struct Observed {
+pub struct Observation {
     /// The confirmed members.
     pub list: MemberList,
     /// What each that answered said of itself.
-    pub answers: BTreeMap<MemberId, StatusReply>,
+    pub statuses: BTreeMap<MemberId, StatusReply>,
     /// Votes, health, leader.
     pub roster: Roster,
     /// Why the others did not answer.
-    pub silent: BTreeMap<MemberId, String>,
+    pub errors: BTreeMap<MemberId, String>,
     /// Where each that answered was asked.
-    pub places: BTreeMap<MemberId, MemberTarget>,
+    pub targets: BTreeMap<MemberId, MemberTarget>,
 }
 
-impl Observed {
+impl Observation {
     /// The listed member that `who` means.
-    pub fn find(&self, who: &MemberRef) -> Option<&ListedMember> {
-        self.list.members.iter().find(|listed| match who.id {
+    pub fn find(&self, member: &MemberRef) -> Option<&ListedMember> {
+        self.list.members.iter().find(|listed| match member.id {
             Some(id) => listed.id == id,
-            None => listed.peer_urls.contains(&who.peer_url),
+            None => listed.peer_urls.contains(&member.peer_url),
         })
     }
 
     /// The leader's own answer.
-    pub fn leader(&self) -> Option<&StatusReply> {
-        self.answers.get(&self.roster.leader?)
+    pub fn leader_status(&self) -> Option<&StatusReply> {
+        self.statuses.get(&self.roster.leader?)
     }
 
     /// Whether a learner stays one when its peer URL is updated: every member does the update for itself, so all versions
     /// count, and one that is not known counts as bad.
     pub fn updates_learners_safely(&self) -> bool {
         let safe = |s: &StatusReply| s.status.version.parse::<Version>().is_ok_and(Version::updates_learners_safely);
-        self.list.members.iter().all(|m| self.answers.get(&m.id).is_some_and(safe))
+        self.list.members.iter().all(|m| self.statuses.get(&m.id).is_some_and(safe))
     }
 
     /// Raft entries that `id` has not applied and the leader has; none when either is silent.
     pub fn lag(&self, id: MemberId) -> Option<(u64, u64)> {
-        let leader = self.leader()?.status.raft_index.0;
-        let own = self.answers.get(&id)?.status.raft_applied.0;
-        Some((leader.saturating_sub(own), leader))
+        let leader = self.leader_status()?.status.raft_index.0;
+        let applied = self.statuses.get(&id)?.status.raft_applied.0;
+        Some((leader.saturating_sub(applied), leader))
     }
 }
 
 /// One configured member's answers.
-struct Answer {
+struct MemberResponse {
     status: Result<StatusReply, String>,
     list: Result<MemberList, String>,
     wrong_password: bool,
@@ -91,16 +91,16 @@ impl Planner {
     pub async fn client(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, String> {
         // Release 0.1.0 recorded wildcard addresses.
         let url = client_url(from_ref(&member.client_url), from_ref(&member.peer_url), None).unwrap_or_default();
-        let (reach, dialed) = match member.loopback {
-            true => (Reach::Ssh, format!("http://{LOOPBACK}:{}", split_url(&url)?.1)),
+        let (connection_mode, dialed) = match member.loopback {
+            true => (ConnectionMode::Ssh, format!("http://{LOOPBACK}:{}", split_url(&url)?.1)),
             false => (cluster.reach, url.clone()),
         };
         let host = member.host.clone();
         let host = host.map(|id| async move { self.connect(&id, &member.name).await.map_err(|e| e.to_string()) });
         // Boxed, because the SSH login would otherwise be part of the future of every caller.
-        let via = Box::pin(route::via(reach, &dialed, host)).await?;
+        let via = Box::pin(route::transport(connection_mode, &dialed, host)).await?;
         let access = match &cluster.access {
-            Some(id) => self.inventory.access(id).await?,
+            Some(id) => self.inventory.credentials(id).await?,
             None => Access::default(),
         };
         let endpoint = MemberEndpoint { url, via, access };
@@ -128,10 +128,10 @@ impl Planner {
         name: &str,
     ) -> Result<std::sync::Arc<quorate_remote::Host>, OperationError> {
         let target = self.inventory.target(id).await;
-        let target = target.map_err(|why| OperationError::Inventory { host: name.to_owned(), why })?;
+        let target = target.map_err(|reason| OperationError::Inventory { host: name.to_owned(), reason })?;
         self.hosts.host(&target).await.map_err(|source| {
-            if source.key_changed() {
-                self.inventory.key_changed(id);
+            if source.is_host_key_changed() {
+                self.inventory.report_host_key_change(id);
             }
             OperationError::Host { host: name.to_owned(), source }
         })
@@ -141,90 +141,100 @@ impl Planner {
     ///
     /// # Errors
     /// In words: nobody confirms a list (no quorum, or nobody is reached), or the lists differ.
-    pub async fn observe(&self, cluster: &ClusterTarget) -> Result<Observed, String> {
+    pub async fn observe(&self, cluster: &ClusterTarget) -> Result<Observation, String> {
         self.try_observe(cluster).await.map_err(|unconfirmed| unconfirmed.message)
     }
 
     /// Like [`Self::observe`], with a typed error.
-    pub(crate) async fn try_observe(&self, cluster: &ClusterTarget) -> Result<Observed, Unconfirmed> {
-        let answers = join_all(cluster.members.iter().map(|member| self.ask(cluster, member))).await;
-        let list = agreed(cluster, &answers)?;
-        let mut known = by_member(cluster, &list, answers);
-        let (mut seen, mut places) = (Vec::new(), BTreeMap::new());
+    pub(crate) async fn try_observe(&self, cluster: &ClusterTarget) -> Result<Observation, UnconfirmedMembership> {
+        let responses = join_all(cluster.members.iter().map(|member| self.query(cluster, member))).await;
+        let list = agreed_member_list(cluster, &responses)?;
+        let mut by_id = responses_by_member(cluster, &list, responses);
+        let (mut listed_responses, mut targets) = (Vec::new(), BTreeMap::new());
         for listed in &list.members {
-            let (place, answer) = match known.remove(&listed.id) {
-                Some(found) => found,
-                None => (stranger(listed), self.ask_stranger(cluster, listed).await),
+            let (target, response) = match by_id.remove(&listed.id) {
+                Some(entry) => entry,
+                None => (advertised_target(listed), self.query_unregistered(cluster, listed).await),
             };
-            if answer.status.is_ok() {
-                places.insert(listed.id, place);
+            if response.status.is_ok() {
+                targets.insert(listed.id, target);
             }
-            seen.push((listed.clone(), answer));
+            listed_responses.push((listed.clone(), response));
         }
-        Ok(Observed { places, ..observed(list, seen) })
+        Ok(Observation { targets, ..build_observation(list, listed_responses) })
     }
 
-    async fn ask(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Answer {
-        let client = match self.client_in_time(cluster, member).await {
+    async fn query(&self, cluster: &ClusterTarget, member: &MemberTarget) -> MemberResponse {
+        let client = match self.client_with_timeout(cluster, member).await {
             Ok(client) => client,
-            Err(why) => return Answer { wrong_password: false, status: Err(why.clone()), list: Err(why) },
+            Err(reason) => {
+                return MemberResponse { wrong_password: false, status: Err(reason.clone()), list: Err(reason) };
+            }
         };
         let (status, list) =
             tokio::join!(client.status_without_quorum(DEADLINE), client.members(Consistency::Linearizable, DEADLINE));
         let status = match status {
-            Err(error) if error.is_for_voters() => Box::pin(self.ask_learner(cluster, member, &client)).await,
-            answer => answer.map_err(|e| e.to_string()),
+            Err(error) if error.is_unsupported_by_learner() => {
+                Box::pin(self.query_learner(cluster, member, &client)).await
+            }
+            response => response.map_err(|e| e.to_string()),
         };
         let leaderless = status.as_ref().is_ok_and(|reply| reply.status.leader.is_none());
-        let list = list.map_err(|error| if leaderless && error.is_silence() { EtcdError::NoLeader } else { error });
+        let list =
+            list.map_err(|error| if leaderless && error.is_unresponsive() { EtcdError::NoLeader } else { error });
         let wrong_password = list.as_ref().is_err_and(EtcdError::is_wrong_password);
-        Answer { wrong_password, status, list: list.map_err(|e| e.to_string()) }
+        MemberResponse { wrong_password, status, list: list.map_err(|e| e.to_string()) }
     }
 
-    async fn client_in_time(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, String> {
-        let way = timeout(WAY, self.client(cluster, member)).await;
-        way.unwrap_or_else(|_| Err(format!("connection to the host timed out after {} s", WAY.as_secs())))
+    async fn client_with_timeout(
+        &self,
+        cluster: &ClusterTarget,
+        member: &MemberTarget,
+    ) -> Result<MemberClient, String> {
+        let result = timeout(CONNECT_TIMEOUT, self.client(cluster, member)).await;
+        result
+            .unwrap_or_else(|_| Err(format!("connection to the host timed out after {} s", CONNECT_TIMEOUT.as_secs())))
     }
 
     /// The state of a learner where etcd asks for users: it logs nobody in, so another member does, whichever is first.
-    async fn ask_learner(
+    async fn query_learner(
         &self,
         cluster: &ClusterTarget,
         member: &MemberTarget,
         learner: &MemberClient,
     ) -> Result<StatusReply, String> {
         let others = cluster.members.iter().filter(|other| other.peer_url != member.peer_url);
-        let asked: Vec<_> = others.map(|voter| Box::pin(self.ask_by(cluster, voter, learner))).collect();
-        if asked.is_empty() {
+        let queries: Vec<_> = others.map(|voter| Box::pin(self.query_learner_via(cluster, voter, learner))).collect();
+        if queries.is_empty() {
             return Err("a learner cannot authenticate clients, and no voting member is known".into());
         }
-        select_ok(asked).await.map(|(status, _)| status)
+        select_ok(queries).await.map(|(status, _)| status)
     }
 
-    async fn ask_by(
+    async fn query_learner_via(
         &self,
         cluster: &ClusterTarget,
         voter: &MemberTarget,
         learner: &MemberClient,
     ) -> Result<StatusReply, String> {
-        let voter = self.client_in_time(cluster, voter).await?;
-        learner.status_by(&voter, DEADLINE).await.map_err(|e| e.to_string())
+        let voter = self.client_with_timeout(cluster, voter).await?;
+        learner.learner_status(&voter, DEADLINE).await.map_err(|e| e.to_string())
     }
 
     /// A member that somebody else added: it is asked at what it advertises, where that can be reached.
-    async fn ask_stranger(&self, cluster: &ClusterTarget, listed: &ListedMember) -> Answer {
-        let why = match (cluster.reach, listed.client_urls.first()) {
-            (Reach::Direct, Some(_)) => return self.ask(cluster, &stranger(listed)).await,
+    async fn query_unregistered(&self, cluster: &ClusterTarget, listed: &ListedMember) -> MemberResponse {
+        let reason = match (cluster.reach, listed.client_urls.first()) {
+            (ConnectionMode::Direct, Some(_)) => return self.query(cluster, &advertised_target(listed)).await,
             (_, None) => "member not started yet",
-            (Reach::Ssh, _) => "no registered host for the SSH tunnel",
+            (ConnectionMode::Ssh, _) => "no registered host for the SSH tunnel",
         };
-        Answer { wrong_password: false, status: Err(why.into()), list: Err(why.into()) }
+        MemberResponse { wrong_password: false, status: Err(reason.into()), list: Err(reason.into()) }
     }
 }
 
 /// Why there is no confirmed member list.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Unconfirmed {
+pub(crate) struct UnconfirmedMembership {
     pub message: String,
     /// A majority responded nevertheless.
     pub has_quorum: bool,
@@ -232,26 +242,26 @@ pub(crate) struct Unconfirmed {
 
 /// Whose answers these are. A member says so itself; one that is silent is the one that is expected there by its peer URL. A
 /// member that moves can be expected in two places: where it answers counts.
-fn by_member(
+fn responses_by_member(
     cluster: &ClusterTarget,
     list: &MemberList,
-    answers: Vec<Answer>,
-) -> BTreeMap<MemberId, (MemberTarget, Answer)> {
-    let mut known = BTreeMap::new();
-    for (member, answer) in cluster.members.iter().zip(answers) {
-        let said = answer.status.as_ref().ok().map(|status| status.member_id);
-        let listed = list.members.iter().find(|m| Some(m.id) == said);
+    responses: Vec<MemberResponse>,
+) -> BTreeMap<MemberId, (MemberTarget, MemberResponse)> {
+    let mut by_id = BTreeMap::new();
+    for (member, response) in cluster.members.iter().zip(responses) {
+        let reported_id = response.status.as_ref().ok().map(|status| status.member_id);
+        let listed = list.members.iter().find(|m| Some(m.id) == reported_id);
         let listed = listed.or_else(|| list.members.iter().find(|m| m.peer_urls.contains(&member.peer_url)));
         let Some(listed) = listed else { continue };
-        if answer.status.is_ok() || !known.contains_key(&listed.id) {
-            known.insert(listed.id, (member.clone(), answer));
+        if response.status.is_ok() || !by_id.contains_key(&listed.id) {
+            by_id.insert(listed.id, (member.clone(), response));
         }
     }
-    known
+    by_id
 }
 
 /// A member whose host the console does not know, where it says by itself; of use only where it is reached directly.
-pub(crate) fn stranger(listed: &ListedMember) -> MemberTarget {
+pub(crate) fn advertised_target(listed: &ListedMember) -> MemberTarget {
     MemberTarget {
         name: listed.name.clone(),
         host: None,
@@ -262,18 +272,25 @@ pub(crate) fn stranger(listed: &ListedMember) -> MemberTarget {
 }
 
 /// The list that every member which could confirm one agrees on.
-fn agreed(cluster: &ClusterTarget, answers: &[Answer]) -> Result<MemberList, Unconfirmed> {
-    let mut lists = cluster.members.iter().zip(answers).filter_map(|(m, a)| Some((m, a.list.as_ref().ok()?)));
+fn agreed_member_list(
+    cluster: &ClusterTarget,
+    responses: &[MemberResponse],
+) -> Result<MemberList, UnconfirmedMembership> {
+    let mut lists = cluster.members.iter().zip(responses).filter_map(|(m, a)| Some((m, a.list.as_ref().ok()?)));
     let Some((first, list)) = lists.next() else {
-        let why = cluster.members.iter().zip(answers).filter_map(|(m, a)| Some((m, a.list.as_ref().err()?)));
-        let why: Vec<String> = why.map(|(m, why)| format!("{}: {why}", m.name)).collect();
-        let message = format!("No member can confirm the member list, so no changes are possible ({})", why.join("; "));
+        let errors = cluster.members.iter().zip(responses).filter_map(|(m, a)| Some((m, a.list.as_ref().err()?)));
+        let errors: Vec<String> = errors.map(|(m, errors)| format!("{}: {errors}", m.name)).collect();
+        let message =
+            format!("No member can confirm the member list, so no changes are possible ({})", errors.join("; "));
         // etcd checks a password only after a linearizable read.
-        return Err(Unconfirmed { message, has_quorum: answers.iter().any(|answer| answer.wrong_password) });
+        return Err(UnconfirmedMembership {
+            message,
+            has_quorum: responses.iter().any(|response| response.wrong_password),
+        });
     };
     match lists.find(|(_, other)| !list.same_membership(other)) {
         None => Ok(list.clone()),
-        Some((other, _)) => Err(Unconfirmed {
+        Some((other, _)) => Err(UnconfirmedMembership {
             message: format!(
                 "{} and {} report different member lists. Wait for them to agree; if they do not, check their \
                  clocks and logs",
@@ -284,46 +301,47 @@ fn agreed(cluster: &ClusterTarget, answers: &[Answer]) -> Result<MemberList, Unc
     }
 }
 
-fn observed(list: MemberList, seen: Vec<(ListedMember, Answer)>) -> Observed {
+fn build_observation(list: MemberList, responses: Vec<(ListedMember, MemberResponse)>) -> Observation {
     // The leader in the newest term that a member names.
-    let newest = seen.iter().filter_map(|(_, a)| a.status.as_ref().ok());
-    let leader = newest
+    let replies = responses.iter().filter_map(|(_, a)| a.status.as_ref().ok());
+    let leader = replies
         .filter(|s| s.cluster_id == list.cluster_id)
         .filter_map(|s| Some((s.status.raft_term.0, s.status.leader?)))
         .max()
         .map(|(_, leader)| leader);
-    let mut roster = Roster { members: Vec::new(), leader, adds_need_all: false };
-    let (mut answers, mut silent) = (BTreeMap::new(), BTreeMap::new());
-    for (listed, answer) in seen {
+    let mut roster = Roster { members: Vec::new(), leader, add_requires_all_voters: false };
+    let (mut statuses, mut errors) = (BTreeMap::new(), BTreeMap::new());
+    for (listed, response) in responses {
         let role = if listed.is_learner { MemberRole::Learner } else { MemberRole::Voter };
         // A learner answers no list; a voter that cannot confirm one is cut off from the majority.
-        let confirms = answer.list.is_ok() || listed.is_learner;
+        let confirms = response.list.is_ok() || listed.is_learner;
         let healthy = confirms
-            && answer.status.as_ref().is_ok_and(|s| {
+            && response.status.as_ref().is_ok_and(|s| {
                 s.cluster_id == list.cluster_id
                     && s.member_id == listed.id
                     && leader.is_some()
                     && s.status.leader == leader
             });
-        roster.members.push(Standing { id: listed.id, name: listed.name, role, healthy });
-        match answer.status {
+        roster.members.push(MemberState { id: listed.id, name: listed.name, role, healthy });
+        match response.status {
             Ok(status) => {
-                let old = status.status.version.parse::<Version>().is_ok_and(Version::adds_need_all_voters);
-                roster.adds_need_all |= old;
-                answers.insert(listed.id, status);
+                let needs_all_voters =
+                    status.status.version.parse::<Version>().is_ok_and(Version::add_requires_all_voters);
+                roster.add_requires_all_voters |= needs_all_voters;
+                statuses.insert(listed.id, status);
             }
-            Err(why) => {
-                silent.insert(listed.id, why);
+            Err(reason) => {
+                errors.insert(listed.id, reason);
             }
         }
     }
-    Observed { list, answers, roster, silent, places: BTreeMap::new() }
+    Observation { list, statuses, roster, errors, targets: BTreeMap::new() }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{cluster::MemberStatus, wide::Wide};
+    use quorate_domain::{cluster::MemberStatus, json_u64::JsonU64};
 
     fn listed(id: u64, learner: bool) -> ListedMember {
         ListedMember {
@@ -342,9 +360,9 @@ mod tests {
             is_learner: false,
             status: MemberStatus {
                 leader: Some(MemberId(leader)),
-                raft_term: Wide(term),
-                raft_index: Wide(applied),
-                raft_applied: Wide(applied),
+                raft_term: JsonU64(term),
+                raft_index: JsonU64(applied),
+                raft_applied: JsonU64(applied),
                 ..quorate_domain::fixtures::member_status()
             },
             quota: None,
@@ -356,32 +374,37 @@ mod tests {
     }
 
     #[test]
-    fn health_is_an_answer_a_confirmed_list_and_the_same_leader() {
-        let whole = list(vec![listed(1, false), listed(2, false), listed(3, false), listed(4, true)]);
-        let answer = |status, confirms: bool| Answer {
+    fn healthy_member_confirms_the_list_and_follows_the_leader() {
+        let full_list = list(vec![listed(1, false), listed(2, false), listed(3, false), listed(4, true)]);
+        let response = |status, confirms: bool| MemberResponse {
             wrong_password: false,
             status: Ok(status),
-            list: if confirms { Ok(whole.clone()) } else { Err("no answer within 2 s".into()) },
+            list: if confirms { Ok(full_list.clone()) } else { Err("no answer within 2 s".into()) },
         };
-        let seen = vec![
-            (listed(1, false), answer(status(1, 1, 5, 900), true)),
-            (listed(2, false), answer(status(2, 1, 5, 900), true)),
+        let observation = vec![
+            (listed(1, false), response(status(1, 1, 5, 900), true)),
+            (listed(2, false), response(status(2, 1, 5, 900), true)),
             // Cut off from the others: it answers with an old term, and confirms nothing.
-            (listed(3, false), answer(status(3, 3, 4, 200), false)),
-            (listed(4, true), answer(status(4, 1, 5, 700), false)),
+            (listed(3, false), response(status(3, 3, 4, 200), false)),
+            (listed(4, true), response(status(4, 1, 5, 700), false)),
         ];
-        let seen = observed(whole, seen);
-        let healthy: Vec<bool> = seen.roster.members.iter().map(|m| m.healthy).collect();
+        let observation = build_observation(full_list, observation);
+        let healthy: Vec<bool> = observation.roster.members.iter().map(|m| m.healthy).collect();
         assert_eq!(healthy, [true, true, false, true]);
-        assert_eq!((seen.roster.leader, seen.roster.adds_need_all), (Some(MemberId(1)), true));
-        assert_eq!(seen.lag(MemberId(4)), Some((200, 900)));
-        let by = |id, url: &str| MemberRef { name: String::new(), id, peer_url: url.into(), client_url: String::new() };
-        assert_eq!(seen.find(&by(None, "http://10.0.0.4:2380")).map(|m| m.id), Some(MemberId(4)));
-        assert_eq!(seen.find(&by(Some(MemberId(9)), "http://10.0.0.4:2380")), None, "the id counts before the URL");
+        assert_eq!((observation.roster.leader, observation.roster.add_requires_all_voters), (Some(MemberId(1)), true));
+        assert_eq!(observation.lag(MemberId(4)), Some((200, 900)));
+        let member_ref =
+            |id, url: &str| MemberRef { name: String::new(), id, peer_url: url.into(), client_url: String::new() };
+        assert_eq!(observation.find(&member_ref(None, "http://10.0.0.4:2380")).map(|m| m.id), Some(MemberId(4)));
+        assert_eq!(
+            observation.find(&member_ref(Some(MemberId(9)), "http://10.0.0.4:2380")),
+            None,
+            "the id counts before the URL"
+        );
     }
 
     #[test]
-    fn lists_that_differ_are_no_list_and_neither_is_silence() {
+    fn differing_or_missing_member_lists_are_errors() {
         let member = |n: u8| MemberTarget {
             name: format!("m{n}"),
             host: Some(HostId::from_random([n; 10])),
@@ -391,28 +414,28 @@ mod tests {
         };
         let cluster = ClusterTarget {
             name: "demo".into(),
-            reach: Reach::Direct,
+            reach: ConnectionMode::Direct,
             access: None,
             members: vec![member(1), member(2)],
         };
-        let with = |list: Result<MemberList, &str>| Answer {
+        let response = |list: Result<MemberList, &str>| MemberResponse {
             wrong_password: false,
             status: Err(String::new()),
             list: list.map_err(str::to_owned),
         };
-        let two = list(vec![listed(1, false), listed(2, false)]);
-        let differ = [with(Ok(two.clone())), with(Ok(list(vec![listed(1, false)])))];
-        let why = agreed(&cluster, &differ).expect_err("differ");
-        assert!(why.message.contains("m1 and m2 report different member lists") && why.has_quorum, "{why:?}");
-        let one = [with(Err("no route to the host")), with(Ok(two.clone()))];
-        assert_eq!(agreed(&cluster, &one).as_ref(), Ok(&two));
-        let none = [with(Err("a")), with(Err("b"))];
-        let why = agreed(&cluster, &none).expect_err("silent");
-        assert!(why.message.contains("m1: a; m2: b") && !why.has_quorum, "{why:?}");
+        let two_members = list(vec![listed(1, false), listed(2, false)]);
+        let differing = [response(Ok(two_members.clone())), response(Ok(list(vec![listed(1, false)])))];
+        let error = agreed_member_list(&cluster, &differing).expect_err("differ");
+        assert!(error.message.contains("m1 and m2 report different member lists") && error.has_quorum, "{error:?}");
+        let one_responds = [response(Err("no route to the host")), response(Ok(two_members.clone()))];
+        assert_eq!(agreed_member_list(&cluster, &one_responds).as_ref(), Ok(&two_members));
+        let none_respond = [response(Err("a")), response(Err("b"))];
+        let error = agreed_member_list(&cluster, &none_respond).expect_err("silent");
+        assert!(error.message.contains("m1: a; m2: b") && !error.has_quorum, "{error:?}");
     }
 
     #[test]
-    fn a_member_that_moves_is_the_one_that_answers_and_silence_is_of_whom_is_expected() {
+    fn responses_are_matched_by_member_id_or_else_by_peer_url() {
         let member = |peer: &str, client: &str| MemberTarget {
             name: "m1".into(),
             host: Some(HostId::from_random([1; 10])),
@@ -423,22 +446,23 @@ mod tests {
         let (old, new) = (member("http://10.0.0.1:2380", "old"), member("http://10.0.0.1:2390", "new"));
         let cluster = |members: [&MemberTarget; 2]| ClusterTarget {
             name: "demo".into(),
-            reach: Reach::Ssh,
+            reach: ConnectionMode::Ssh,
             access: None,
             members: members.into_iter().cloned().collect(),
         };
         let list = list(vec![listed(1, false), listed(2, false)]);
-        let up = || Answer { wrong_password: false, status: Ok(status(1, 1, 5, 9)), list: Ok(list.clone()) };
-        let down = || Answer { wrong_password: false, status: Err("refused".into()), list: Err("refused".into()) };
-        let at = |members: [&MemberTarget; 2], answers: [Answer; 2]| -> Option<(String, bool)> {
-            let found = by_member(&cluster(members), &list, answers.into_iter().collect());
-            assert!(!found.contains_key(&MemberId(2)));
-            found.get(&MemberId(1)).map(|(place, answer)| (place.client_url.clone(), answer.status.is_ok()))
+        let up = || MemberResponse { wrong_password: false, status: Ok(status(1, 1, 5, 9)), list: Ok(list.clone()) };
+        let down =
+            || MemberResponse { wrong_password: false, status: Err("refused".into()), list: Err("refused".into()) };
+        let resolve = |members: [&MemberTarget; 2], responses: [MemberResponse; 2]| -> Option<(String, bool)> {
+            let matched = responses_by_member(&cluster(members), &list, responses.into_iter().collect());
+            assert!(!matched.contains_key(&MemberId(2)));
+            matched.get(&MemberId(1)).map(|(target, response)| (target.client_url.clone(), response.status.is_ok()))
         };
-        assert_eq!(at([&old, &new], [up(), down()]), Some(("old".into(), true)));
-        assert_eq!(at([&old, &new], [down(), up()]), Some(("new".into(), true)), "found by its id");
-        assert_eq!(at([&new, &old], [up(), down()]), Some(("new".into(), true)));
-        assert_eq!(at([&old, &new], [down(), down()]), Some(("old".into(), false)));
-        assert_eq!(at([&new, &new], [down(), down()]), None);
+        assert_eq!(resolve([&old, &new], [up(), down()]), Some(("old".into(), true)));
+        assert_eq!(resolve([&old, &new], [down(), up()]), Some(("new".into(), true)), "found by its id");
+        assert_eq!(resolve([&new, &old], [up(), down()]), Some(("new".into(), true)));
+        assert_eq!(resolve([&old, &new], [down(), down()]), Some(("old".into(), false)));
+        assert_eq!(resolve([&new, &new], [down(), down()]), None);
     }
 }

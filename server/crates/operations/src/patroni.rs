@@ -26,33 +26,40 @@ impl Planner {
     ///
     /// # Errors
     /// No such cluster, or nobody answered, at the field `cluster`.
-    pub async fn patroni(&self, cluster: &ClusterId) -> Result<Vec<PatroniScope>, PlanError> {
-        let record = membership::record(self, cluster).await?;
-        let asked: Vec<_> = record.members.iter().map(|member| Box::pin(self.scopes(&record, member))).collect();
-        if asked.is_empty() {
+    pub async fn patroni_scopes(&self, cluster: &ClusterId) -> Result<Vec<PatroniScope>, PlanError> {
+        let record = membership::load_record(self, cluster).await?;
+        let queries: Vec<_> =
+            record.members.iter().map(|member| Box::pin(self.query_patroni_scopes(&record, member))).collect();
+        if queries.is_empty() {
             return Ok(Vec::new());
         }
-        let (scopes, _) = select_ok(asked).await.map_err(|why| PlanError::field("cluster", why))?;
+        let (scopes, _) = select_ok(queries).await.map_err(|reason| PlanError::field("cluster", reason))?;
         Ok(scopes)
     }
 
-    async fn scopes(&self, cluster: &ClusterRecord, member: &ClusterMemberRecord) -> Result<Vec<PatroniScope>, String> {
+    async fn query_patroni_scopes(
+        &self,
+        cluster: &ClusterRecord,
+        member: &ClusterMemberRecord,
+    ) -> Result<Vec<PatroniScope>, String> {
         let target = MemberTarget::from(member);
-        let ask = async {
+        let query = async {
             let client = self.client(&ClusterTarget::from(cluster), &target).await?;
             client
                 .patroni_scopes(self.inventory.patroni_namespaces(), DEADLINE)
                 .await
                 .map_err(|error| error.to_string())
         };
-        timeout(DEADLINE, ask).await.unwrap_or_else(|_| Err(format!("request to {} timed out", member.name)))
+        timeout(DEADLINE, query).await.unwrap_or_else(|_| Err(format!("request to {} timed out", member.name)))
     }
 
     /// Adds to `plan` what Patroni makes of it.
-    pub(crate) async fn warn_of_patroni(&self, kind: OperationKind, plan: &mut Plan) {
+    pub(crate) async fn add_patroni_warnings(&self, kind: OperationKind, plan: &mut Plan) {
         let Some(cluster) = &plan.cluster else { return };
-        match self.patroni(cluster).await {
-            Ok(scopes) => plan.warnings.extend(patroni::warnings(&scopes, kinds::gap(kind, plan))),
+        match self.patroni_scopes(cluster).await {
+            Ok(scopes) => {
+                plan.warnings.extend(patroni::outage_warnings(&scopes, kinds::write_interruption(kind, plan)))
+            }
             Err(error) => tracing::debug!(%cluster, %error, "cannot determine whether Patroni uses the cluster"),
         }
     }

@@ -3,12 +3,12 @@
 mod digest;
 
 use crate::{
-    effect::{Action, Condition, Effect, Place, Run},
-    steps::Part,
+    effect::{Action, Condition, Effect, LaneLocation, Run},
+    steps::ReversibleActions,
 };
 use quorate_domain::{
     ClusterId, HostId,
-    plan::{Check, OperationClass, Question, Verdict},
+    plan::{Check, Confirmation, OperationClass, Verdict},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -17,7 +17,8 @@ use serde_json::Value;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lane {
     /// Where.
-    pub place: Place,
+    #[serde(rename = "place")]
+    pub location: LaneLocation,
     /// When this holds the whole lane is done already.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unless: Option<Condition>,
@@ -39,22 +40,22 @@ pub struct Lane {
 
 impl Lane {
     /// `part` at `place`, whatever holds there.
-    pub fn at(place: Place, part: Part) -> Self {
-        let Part { actions, undo } = part;
-        Self { place, unless: None, actions, undo, undo_unless: None, diagnose: Vec::new(), rolls_back: false }
+    pub fn new(location: LaneLocation, reversible: ReversibleActions) -> Self {
+        let ReversibleActions { actions, undo } = reversible;
+        Self { location, unless: None, actions, undo, undo_unless: None, diagnose: Vec::new(), rolls_back: false }
     }
 }
 
 impl Step {
     /// A step that nobody may leave out.
-    pub fn of(key: impl Into<String>, title: impl Into<String>, lanes: Vec<Lane>) -> Self {
-        Self { key: key.into(), title: title.into(), lanes, skippable: false, waits: None }
+    pub fn new(key: impl Into<String>, title: impl Into<String>, lanes: Vec<Lane>) -> Self {
+        Self { key: key.into(), title: title.into(), lanes, skippable: false, confirmation: None }
     }
 
     /// It begins only once a person pressed this.
     #[must_use]
-    pub fn after(mut self, question: Question) -> Self {
-        self.waits = Some(question);
+    pub fn with_confirmation(mut self, confirmation: Confirmation) -> Self {
+        self.confirmation = Some(confirmation);
         self
     }
 }
@@ -74,7 +75,8 @@ pub struct Step {
     /// What a person is asked before it begins; it rests until then. One step of a plan at most: whoever says “Proceed” names no question,
     /// and two who press it at once must not answer two.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub waits: Option<Question>,
+    #[serde(rename = "waits")]
+    pub confirmation: Option<Confirmation>,
 }
 
 /// A whole plan.
@@ -129,7 +131,7 @@ pub struct Login {
 
 impl Plan {
     /// Whether no check forbids the start.
-    pub fn startable(&self) -> bool {
+    pub fn can_start(&self) -> bool {
         self.checks.iter().all(|c| c.verdict != Verdict::Fail)
     }
 
@@ -157,7 +159,7 @@ pub(crate) mod tests {
                 key: "one".into(),
                 title: "One".into(),
                 lanes: vec![Lane {
-                    place: Place::Host { id: host.clone(), name: "lab1".into() },
+                    location: LaneLocation::Host { id: host.clone(), name: "lab1".into() },
                     unless: None,
                     actions: vec![Run::new(["true"]).into()],
                     undo: vec![],
@@ -166,13 +168,13 @@ pub(crate) mod tests {
                     rolls_back: false,
                 }],
                 skippable: false,
-                waits: None,
+                confirmation: None,
             }],
             checks: vec![Check {
                 name: "clock".into(),
                 subject: "lab1".into(),
                 verdict: Verdict::Pass,
-                answer: "3 ms".into(),
+                message: "3 ms".into(),
                 advice: String::new(),
             }],
             warnings: vec![],
@@ -186,23 +188,23 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn measured_numbers_do_not_move_the_digest_and_verdicts_do() {
+    fn digest_ignores_measurements_but_covers_verdicts() {
         let plan = sample();
         let mut measured = plan.clone();
-        measured.checks[0].answer = "7 ms".into();
+        measured.checks[0].message = "7 ms".into();
         measured.expected_seconds = 9;
         assert_eq!(plan.digest(), measured.digest());
-        let unasked = Plan { checks: vec![], ..plan.clone() };
-        assert_eq!(plan.digest(), unasked.digest(), "nothing was wrong before it was asked either");
+        let without_checks = Plan { checks: vec![], ..plan.clone() };
+        assert_eq!(plan.digest(), without_checks.digest(), "nothing was wrong before it was asked either");
         measured.checks[0].verdict = Verdict::Warn;
         assert_ne!(plan.digest(), measured.digest());
     }
 
     #[test]
-    fn effects_params_and_undo_move_the_digest() {
+    fn digest_covers_effects_params_and_rollback() {
         let plan = sample();
         let changes: [fn(&mut Plan); 5] = [
-            |p| p.steps[0].waits = Some(Question { label: "Go on".into(), sentence: "All is well.".into() }),
+            |p| p.steps[0].confirmation = Some(Confirmation { label: "Go on".into(), prompt: "All is well.".into() }),
             |p| p.params = serde_json::json!({"name": "other"}),
             |p| p.steps[0].lanes[0].actions = vec![Run::new(["false"]).into()],
             |p| p.steps[0].lanes[0].undo = vec![Run::new(["true"]).into()],
@@ -216,10 +218,10 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_stored_plan_is_the_same_plan() {
+    fn digest_survives_serialization() {
         let plan = sample();
         let text = serde_json::to_string(&plan).expect("json");
-        let back: Plan = serde_json::from_str(&text).expect("plan");
-        assert_eq!(back.digest(), plan.digest());
+        let parsed: Plan = serde_json::from_str(&text).expect("plan");
+        assert_eq!(parsed.digest(), plan.digest());
     }
 }

@@ -3,16 +3,16 @@
 //! replace comes back at undo. What the members are to each other (`initial-cluster`, when each starts) is the kind's.
 
 mod blueprint;
+mod connectivity;
 mod lanes;
-mod reach;
 mod release;
 mod survey;
 
 pub(crate) use blueprint::{Blueprint, Directory};
-pub(crate) use lanes::{Provision, Site};
-pub(crate) use reach::{End, client_way, peer_way};
-pub(crate) use release::{Recipient, Resolved, resolve, resolve_archives};
-pub(crate) use survey::{Survey, Surveyed, gather, look, own_address, ownership};
+pub(crate) use connectivity::{PeerEndpoint, check_client_port, peer_port_checks};
+pub(crate) use lanes::{Provision, ProvisionHost};
+pub(crate) use release::{Recipient, ResolvedRelease, resolve, resolve_archives};
+pub(crate) use survey::{Survey, SurveyedHost, default_peer_address, gather, ownership, survey_hosts};
 
 use crate::{context::Planner, error::PlanError, plan::Login};
 use quorate_domain::{
@@ -26,7 +26,7 @@ use quorate_domain::{
 ///
 /// # Errors
 /// One that is not registered, at its field; or the store failed.
-pub(crate) async fn hosts_of(planner: &Planner, members: &[InstallMember]) -> Result<Vec<HostSummary>, PlanError> {
+pub(crate) async fn load_hosts(planner: &Planner, members: &[InstallMember]) -> Result<Vec<HostSummary>, PlanError> {
     let mut hosts = Vec::new();
     for (i, member) in members.iter().enumerate() {
         let host = planner.inventory.host(&member.host).await?;
@@ -37,34 +37,34 @@ pub(crate) async fn hosts_of(planner: &Planner, members: &[InstallMember]) -> Re
 }
 
 /// Gives members that were not named their hosts' names, and those without an address their hosts' own.
-pub(crate) fn fill_in(members: &mut [InstallMember], hosts: &[HostSummary], survey: &Survey) {
-    for ((member, host), seen) in members.iter_mut().zip(hosts).zip(&survey.hosts) {
+pub(crate) fn fill_member_defaults(members: &mut [InstallMember], hosts: &[HostSummary], survey: &Survey) {
+    for ((member, host), surveyed) in members.iter_mut().zip(hosts).zip(&survey.hosts) {
         if member.name.is_empty() {
             member.name.clone_from(&host.name);
         }
         if member.address.is_empty() {
-            member.address = own_address(host, seen.facts.as_ref().ok());
+            member.address = default_peer_address(host, surveyed.facts.as_ref().ok());
         }
     }
 }
 
 /// A failed check for each two hosts that show one host key: they are one machine under two addresses, and two members
 /// would share its files; or clones, which nobody can tell from one.
-pub(crate) fn same_machine(hosts: &[HostSummary]) -> Vec<Check> {
+pub(crate) fn same_machine_checks(hosts: &[HostSummary]) -> Vec<Check> {
     let keys = |host: &HostSummary| match &host.trust {
         Trust::Trusted { keys, .. } => keys.iter().map(|key| key.public_key.clone()).collect(),
         _ => Vec::new(),
     };
-    let mut found = Vec::new();
-    for (i, one) in hosts.iter().enumerate() {
-        for other in hosts[i + 1..].iter().filter(|other| keys(other).iter().any(|key| keys(one).contains(key))) {
-            let subject = format!("{} and {}", one.name, other.name);
+    let mut checks = Vec::new();
+    for (i, first) in hosts.iter().enumerate() {
+        for other in hosts[i + 1..].iter().filter(|other| keys(other).iter().any(|key| keys(first).contains(key))) {
+            let subject = format!("{} and {}", first.name, other.name);
             let advice = "If both hosts are the same machine, choose only one. If one is a clone, generate new SSH host \
              keys for it";
-            found.push(Check::new("own_machine", subject, Verdict::Fail, "both hosts have the same host key", advice));
+            checks.push(Check::new("own_machine", subject, Verdict::Fail, "both hosts have the same host key", advice));
         }
     }
-    found
+    checks
 }
 
 /// How a person's own ssh gets to a host.
@@ -84,17 +84,17 @@ mod tests {
     use quorate_domain::host::HostKey;
 
     #[test]
-    fn one_machine_under_two_addresses_is_found_by_its_key() {
+    fn detects_one_machine_with_two_addresses_by_its_host_key() {
         let key = |text: &str| HostKey {
             algorithm: "ssh-ed25519".into(),
             fingerprint: String::new(),
             public_key: text.into(),
         };
-        let with =
+        let host_with_key =
             |n: u8, text: &str| HostSummary { trust: Trust::Trusted { keys: vec![key(text)], ca: None }, ..host(n) };
-        assert_eq!(same_machine(&[with(1, "a"), with(2, "b"), host(3), host(4)]), []);
-        let found = same_machine(&[with(1, "a"), with(2, "b"), with(3, "a")]);
-        assert_eq!(found.iter().map(|c| c.subject.as_str()).collect::<Vec<_>>(), ["lab1 and lab3"]);
-        assert_eq!(found[0].verdict, Verdict::Fail);
+        assert_eq!(same_machine_checks(&[host_with_key(1, "a"), host_with_key(2, "b"), host(3), host(4)]), []);
+        let checks = same_machine_checks(&[host_with_key(1, "a"), host_with_key(2, "b"), host_with_key(3, "a")]);
+        assert_eq!(checks.iter().map(|c| c.subject.as_str()).collect::<Vec<_>>(), ["lab1 and lab3"]);
+        assert_eq!(checks[0].verdict, Verdict::Fail);
     }
 }

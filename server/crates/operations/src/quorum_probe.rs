@@ -11,10 +11,10 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// For the first response of a member or host that the user declared off. It is still asked, because the user can be wrong.
-pub(crate) const DECLARED_OFF: Duration = Duration::from_secs(1);
+pub(crate) const DECLARED_OFF_TIMEOUT: Duration = Duration::from_secs(1);
 /// For the connection to any other member, and its response.
-const CONTACT: Duration = Duration::from_secs(7);
-const REQUEST: Duration = Duration::from_secs(2);
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(7);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The result of a probe.
 pub(crate) struct QuorumProbe {
@@ -35,18 +35,19 @@ impl Planner {
     pub(crate) async fn probe_quorum(&self, cluster: &ClusterTarget, off: &[String]) -> QuorumProbe {
         let contact = async |member: &MemberTarget| {
             let client = self.client(cluster, member).await.ok()?;
-            let status = client.status_without_quorum(REQUEST).await;
-            let responded = !status.as_ref().is_err_and(EtcdError::is_silence);
+            let status = client.status_without_quorum(REQUEST_TIMEOUT).await;
+            let responded = !status.as_ref().is_err_and(EtcdError::is_unresponsive);
             responded.then(|| Response { member: member.clone(), client, status })
         };
-        let limit = |member: &MemberTarget| if off.contains(&member.name) { DECLARED_OFF } else { CONTACT };
+        let limit =
+            |member: &MemberTarget| if off.contains(&member.name) { DECLARED_OFF_TIMEOUT } else { CONTACT_TIMEOUT };
         let responses = join_all(cluster.members.iter().map(|member| timeout(limit(member), contact(member)))).await;
         let responses: Vec<Response> = responses.into_iter().flatten().flatten().collect();
 
         let newest = responses.iter().filter_map(|r| Some((r.status.as_ref().ok()?, &r.client)));
         let newest = newest.filter(|(s, _)| !s.is_learner).max_by_key(|(s, _)| s.status.raft_applied);
         let members = match newest {
-            Some((_, client)) => client.members(Consistency::Serializable, REQUEST).await.ok(),
+            Some((_, client)) => client.members(Consistency::Serializable, REQUEST_TIMEOUT).await.ok(),
             None => None,
         };
         // A leaderless minority can only time out on a linearizable request.
@@ -57,16 +58,16 @@ impl Planner {
         let responding =
             ClusterTarget { members: responses.into_iter().map(|r| r.member).collect(), ..cluster.clone() };
         let majority = match self.try_observe(&responding).await {
-            Ok(seen) => {
-                let healthy = seen.roster.members.iter().filter(|member| member.healthy).count();
+            Ok(observation) => {
+                let healthy = observation.roster.members.iter().filter(|member| member.healthy).count();
                 Some(format!(
                     "{} has quorum: {healthy} of {} members are healthy",
                     cluster.name,
-                    seen.roster.members.len()
+                    observation.roster.members.len()
                 ))
             }
-            Err(why) => {
-                why.has_quorum.then(|| format!("a majority of the members is still responding: {}", why.message))
+            Err(error) => {
+                error.has_quorum.then(|| format!("a majority of the members is still responding: {}", error.message))
             }
         };
         QuorumProbe { majority, members }

@@ -5,7 +5,7 @@ use quorate_domain::{OperationId, operation::OperationState};
 
 /// One unfinished operation as the database has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unfinished {
+pub struct UnfinishedOperation {
     /// Id.
     pub id: OperationId,
     /// State.
@@ -18,22 +18,22 @@ pub struct Unfinished {
 
 /// What to do with one of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Recover {
+pub enum RecoveryAction {
     /// Go on: every step observes before it runs.
     Resume(OperationId),
     /// Rest as stuck: this console cannot know what the steps mean; the runbook is there.
-    Rest(OperationId, String),
+    Pause(OperationId, String),
 }
 
 /// Decides for each unfinished row, given what this console knows (`known`: kind and version).
-pub fn plan(rows: &[Unfinished], known: impl Fn(&str, u32) -> bool) -> Vec<Recover> {
+pub fn plan(rows: &[UnfinishedOperation], is_known: impl Fn(&str, u32) -> bool) -> Vec<RecoveryAction> {
     rows.iter()
-        .filter(|row| row.state.active())
+        .filter(|row| row.state.is_active())
         .map(|row| {
-            if known(&row.kind, row.kind_version) {
-                Recover::Resume(row.id.clone())
+            if is_known(&row.kind, row.kind_version) {
+                RecoveryAction::Resume(row.id.clone())
             } else {
-                Recover::Rest(
+                RecoveryAction::Pause(
                     row.id.clone(),
                     format!(
                         "This console does not support version {} of {}. Use the runbook, or start the console \
@@ -51,8 +51,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn active_ones_resume_unknown_ones_rest_and_resting_ones_are_left() {
-        let row = |n: u8, state, kind: &str| Unfinished {
+    fn resumes_known_kinds_pauses_unknown_ones_and_skips_inactive() {
+        let row = |n: u8, state, kind: &str| UnfinishedOperation {
             id: OperationId::from_random([n; 10]),
             state,
             kind: kind.into(),
@@ -65,10 +65,10 @@ mod tests {
             row(4, OperationState::Stuck, "other"),
             row(5, OperationState::Waiting, "known"),
         ];
-        let decided = plan(&rows, |kind, version| kind == "known" && version == 1);
-        assert_eq!(decided.len(), 3);
-        assert_eq!(decided[0], Recover::Resume(rows[0].id.clone()));
-        assert_eq!(decided[1], Recover::Resume(rows[1].id.clone()));
-        assert!(matches!(&decided[2], Recover::Rest(id, _) if *id == rows[2].id));
+        let actions = plan(&rows, |kind, version| kind == "known" && version == 1);
+        assert_eq!(actions.len(), 3);
+        assert_eq!(actions[0], RecoveryAction::Resume(rows[0].id.clone()));
+        assert_eq!(actions[1], RecoveryAction::Resume(rows[1].id.clone()));
+        assert!(matches!(&actions[2], RecoveryAction::Pause(id, _) if *id == rows[2].id));
     }
 }

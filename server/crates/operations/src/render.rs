@@ -1,18 +1,18 @@
 //! A plan as a person reads it. Invariant: made from the same data that the executor runs, nothing is added or hidden.
 
 use crate::{
-    effect::{Action, AuthCall, Condition, Effect, Place, SnapshotWork, downgrade_command},
+    effect::{Action, AuthCall, Condition, Effect, LaneLocation, SnapshotWork, downgrade_command},
     plan::{Lane, Plan, Step},
     runbook, shell,
 };
 use quorate_domain::{
     plan::{DiffChange, DiffLine, EffectView, PlanStep, PlanView},
-    words::counted,
+    plural::pluralize,
 };
 use similar::{ChangeTag, TextDiff};
 
 /// The view of a whole plan.
-pub fn view(plan: &Plan) -> PlanView {
+pub fn plan_view(plan: &Plan) -> PlanView {
     PlanView {
         kind: plan.kind.clone(),
         title: plan.title.clone(),
@@ -28,12 +28,12 @@ pub fn view(plan: &Plan) -> PlanView {
         class: plan.class,
         confirm: plan.confirm.clone(),
         // The plan does not know of rules; `core` does.
-        second_person: false,
+        needs_approval: false,
     }
 }
 
 fn step_view(step: &Step, index: u32) -> PlanStep {
-    let of = |pick: fn(&Lane) -> &Vec<Action>, forward: bool| {
+    let views_of = |pick: fn(&Lane) -> &Vec<Action>, forward: bool| {
         let lanes = step.lanes.iter();
         let views = |lane| pick(lane).iter().map(move |action| effect_view(action, lane, forward));
         lanes.flat_map(views).collect::<Vec<_>>()
@@ -42,23 +42,23 @@ fn step_view(step: &Step, index: u32) -> PlanStep {
         index,
         key: step.key.clone(),
         title: step.title.clone(),
-        targets: step.lanes.iter().map(|l| l.place.name().to_owned()).collect(),
-        effects: of(|lane| &lane.actions, true),
-        undo: of(|lane| &lane.undo, false),
+        targets: step.lanes.iter().map(|l| l.location.name().to_owned()).collect(),
+        effects: views_of(|lane| &lane.actions, true),
+        undo: views_of(|lane| &lane.undo, false),
         skippable: step.skippable,
-        waits: step.waits.clone(),
+        confirmation: step.confirmation.clone(),
     }
 }
 
 fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
-    let host = lane.place.name().to_owned();
-    let of_lane = if forward { lane.unless.as_ref() } else { lane.undo_unless.as_ref() };
-    let unless = action.unless.as_ref().or(of_lane).map_or_else(String::new, condition_words);
+    let host = lane.location.name().to_owned();
+    let lane_condition = if forward { lane.unless.as_ref() } else { lane.undo_unless.as_ref() };
+    let unless = action.unless.as_ref().or(lane_condition).map_or_else(String::new, describe_condition);
     match &action.effect {
         Effect::Run(run) => {
-            let command = shell::line(&run.argv);
+            let command = shell::command_line(&run.argv);
             let command = match &run.stdin {
-                Some(text) => format!("printf %s {} | {command}", shell::word(text)),
+                Some(text) => format!("printf %s {} | {command}", shell::quote(text)),
                 None => command,
             };
             EffectView::Run { host, command, unless }
@@ -78,11 +78,11 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
             unless,
         },
         Effect::Guard { condition, otherwise } => EffectView::Record {
-            what: format!("continue only if {}; otherwise: {otherwise}", condition_words(condition)),
+            description: format!("continue only if {}; otherwise: {otherwise}", describe_condition(condition)),
         },
-        Effect::ForgetCluster { name } => EffectView::Record { what: format!("remove {name} from the console") },
+        Effect::ForgetCluster { name } => EffectView::Record { description: format!("remove {name} from the console") },
         Effect::Wait { condition, deadline_seconds } => {
-            EffectView::Wait { condition: condition_words(condition), deadline_seconds: *deadline_seconds }
+            EffectView::Wait { condition: describe_condition(condition), deadline_seconds: *deadline_seconds }
         }
         Effect::Canary { cluster, key } => EffectView::Etcd {
             call: format!(
@@ -96,10 +96,10 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
                 if *corrupt { "NOSPACE and CORRUPT" } else { "NOSPACE only" }
             ),
         },
-        Effect::Keys { call, .. } => EffectView::Etcd { call: call.words() },
-        Effect::Member { call, .. } => EffectView::Etcd { call: call.words() },
+        Effect::Keys { call, .. } => EffectView::Etcd { call: call.summary() },
+        Effect::Member { call, .. } => EffectView::Etcd { call: call.etcdctl_args() },
         Effect::Auth { call: call @ (AuthCall::StoreLogin { .. } | AuthCall::CopyLogin { .. }), .. } => {
-            EffectView::Record { what: call.summary() }
+            EffectView::Record { description: call.summary() }
         }
         Effect::Auth { call, .. } => EffectView::Etcd { call: call.summary() },
         Effect::Space { call, .. } => EffectView::Etcd { call: call.summary() },
@@ -108,30 +108,30 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         }
         Effect::Downgrade { to, .. } => EffectView::Etcd { call: downgrade_command(*to) },
         Effect::Snapshot(work) => snapshot_view(work, host),
-        Effect::SshKey(work) => EffectView::Record { what: work.words(&host) },
-        Effect::Pki(work) if matches!(lane.place, Place::Host { .. }) => {
+        Effect::SshKey(work) => EffectView::Record { description: work.summary(&host) },
+        Effect::Pki(work) if matches!(lane.location, LaneLocation::Host { .. }) => {
             EffectView::Run { host, command: format!("# {}", work.summary()), unless }
         }
-        Effect::Pki(work) => EffectView::Record { what: work.summary() },
-        Effect::UpdateCluster(update) => EffectView::Record { what: update.summary() },
-        Effect::LeaveHostTask(part) => EffectView::Record {
-            what: format!(
+        Effect::Pki(work) => EffectView::Record { description: work.summary() },
+        Effect::UpdateCluster(update) => EffectView::Record { description: update.summary() },
+        Effect::CreateHostTask(part) => EffectView::Record {
+            description: format!(
                 "if {} is unreachable, stop and disable etcd and move {}/member aside when the host is back \
                  online",
                 part.host_name, part.data_dir
             ),
         },
-        Effect::CloseHostTask(part) => {
-            EffectView::Record { what: format!("close the cleanup task for {} on {}", part.member, part.host_name) }
-        }
+        Effect::CloseHostTask(part) => EffectView::Record {
+            description: format!("close the cleanup task for {} on {}", part.member, part.host_name),
+        },
         Effect::RegisterCluster(new) if new.daily_backup => EffectView::Record {
-            what: format!(
+            description: format!(
                 "add {} to the console and schedule a daily snapshot at 02:00 UTC if backup storage is available",
                 new.name
             ),
         },
         Effect::RegisterCluster(new) => {
-            EffectView::Record { what: format!("add {} to the console and start monitoring it", new.name) }
+            EffectView::Record { description: format!("add {} to the console and start monitoring it", new.name) }
         }
     }
 }
@@ -142,32 +142,32 @@ fn snapshot_view(work: &SnapshotWork, host: String) -> EffectView {
             EffectView::Etcd { call: format!("snapshot save from {member} to the default backup storage") }
         }
         SnapshotWork::Fetch(snapshot) => {
-            EffectView::Record { what: format!("fetch {} from backup storage", snapshot.name) }
+            EffectView::Record { description: format!("fetch {} from backup storage", snapshot.name) }
         }
-        SnapshotWork::Bring { snapshot, path } => EffectView::Run {
+        SnapshotWork::Upload { snapshot, path } => EffectView::Run {
             host,
             command: format!("# the console uploads {} (SHA-256 {}) to {path}", snapshot.name, snapshot.sha256),
             unless: String::new(),
         },
-        SnapshotWork::Carry { from_name, source, path, .. } => EffectView::Run {
+        SnapshotWork::CopyFromHost { from_name, source, path, .. } => EffectView::Run {
             host,
             command: format!("# the console copies {source} from {from_name} to {path}"),
             unless: String::new(),
         },
         SnapshotWork::Release(snapshot) => {
-            EffectView::Record { what: format!("delete the console's temporary copy of {}", snapshot.name) }
+            EffectView::Record { description: format!("delete the console's temporary copy of {}", snapshot.name) }
         }
     }
 }
 
 /// A condition in words.
-pub fn condition_words(condition: &Condition) -> String {
+pub fn describe_condition(condition: &Condition) -> String {
     match condition {
-        Condition::Succeeds { argv } => format!("{} succeeds", shell::line(argv)),
-        Condition::Prints { argv, text } => format!("{} prints “{}”", shell::line(argv), text.trim()),
+        Condition::Succeeds { argv } => format!("{} succeeds", shell::command_line(argv)),
+        Condition::Prints { argv, text } => format!("{} prints “{}”", shell::command_line(argv), text.trim()),
         Condition::MembersAgree { cluster, down } if down.is_empty() => match cluster.members.len() {
             1 => format!("the only member of {} is healthy and is the leader", cluster.name),
-            all => format!("all {all} members of {} are healthy and agree on a leader", cluster.name),
+            count => format!("all {count} members of {} are healthy and agree on a leader", cluster.name),
         },
         Condition::MembersAgree { cluster, down } => format!(
             "the {} members of {} match the plan, and all except {} are healthy and agree on a leader",
@@ -181,7 +181,7 @@ pub fn condition_words(condition: &Condition) -> String {
         Condition::ContentIs { member, content, .. } => {
             format!(
                 "{member} has exactly the {} of the snapshot (checksum {:.12}…)",
-                counted(content.keys.0, "live key"),
+                pluralize(content.keys.0, "live key"),
                 content.digest
             )
         }
@@ -213,10 +213,10 @@ pub fn diff(before: &str, after: &str) -> Vec<DiffLine> {
 }
 
 /// What a place is called in output lines: the host's name, or nothing for the cluster.
-pub fn output_host(place: &Place) -> String {
+pub fn output_host(place: &LaneLocation) -> String {
     match place {
-        Place::Host { name, .. } => name.clone(),
-        Place::Cluster { .. } | Place::Console => String::new(),
+        LaneLocation::Host { name, .. } => name.clone(),
+        LaneLocation::Cluster { .. } | LaneLocation::Console => String::new(),
     }
 }
 
@@ -225,9 +225,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_view_shows_every_effect_of_the_plan() {
+    fn plan_view_shows_every_effect() {
         let plan = crate::plan::tests::sample();
-        let view = view(&plan);
+        let view = plan_view(&plan);
         assert_eq!(view.steps.iter().map(|s| s.effects.len()).sum::<usize>(), plan.effects().count());
         assert_eq!(view.digest, plan.digest());
         assert!(view.runbook.contains("true"));

@@ -3,34 +3,34 @@
 
 mod alarms;
 
-pub(crate) use alarms::{Inherited, smallest_quota};
+pub(crate) use alarms::{InheritedAlarms, smallest_quota};
 
 use crate::{context::Planner, effect::SnapshotRef, error::PlanError};
 use quorate_domain::{
     ClusterId, SnapshotId,
     cluster::ClusterRecord,
-    operation::thousands,
+    json_u64::JsonU64,
+    operation::format_thousands,
     plan::{Check, Verdict},
-    snapshots::{Bump, Snapshot, V2_OMITTED, reckon_bump},
+    plural::pluralize,
+    snapshots::{RevisionBump, Snapshot, V2_OMITTED, calculate_bump},
     version::Version,
-    wide::Wide,
-    words::counted,
 };
-use quorate_remote::STAGING;
+use quorate_remote::STAGING_DIR;
 
 /// Where nobody knows what was written since the snapshot.
-const UNKNOWN: Wide = Wide(1_000_000_000);
+const FALLBACK_BUMP: JsonU64 = JsonU64(1_000_000_000);
 
 /// What etcd allots for its log, whatever the database is: two files of 64 MB.
-pub(crate) const LOG_BYTES: u64 = 128 << 20;
+pub(crate) const WAL_BYTES: u64 = 128 << 20;
 
 /// The snapshot of this id.
 ///
 /// # Errors
 /// There is none, at the field `snapshot`; or the store failed.
-pub(crate) async fn snapshot(planner: &Planner, id: &SnapshotId) -> Result<Snapshot, PlanError> {
-    let found = planner.inventory.snapshot(id).await?;
-    found.ok_or_else(|| PlanError::field("snapshot", format!("Snapshot {id} not found")))
+pub(crate) async fn load_snapshot(planner: &Planner, id: &SnapshotId) -> Result<Snapshot, PlanError> {
+    let snapshot = planner.inventory.snapshot(id).await?;
+    snapshot.ok_or_else(|| PlanError::field("snapshot", format!("Snapshot {id} not found")))
 }
 
 /// Fills in by how many revisions to go on above `taken`, where that is to be reckoned. `live` is where the cluster is now, as far
@@ -40,36 +40,38 @@ pub(crate) async fn snapshot(planner: &Planner, id: &SnapshotId) -> Result<Snaps
 /// A number that cannot be taken, at the field `bump`; or the store failed.
 pub(crate) async fn fill_in_bump(
     planner: &Planner,
-    bump: &mut Bump,
-    taken: Option<Wide>,
+    bump: &mut RevisionBump,
+    snapshot_revision: Option<JsonU64>,
     cluster: Option<&ClusterId>,
-    live: Option<Wide>,
+    live_revision: Option<JsonU64>,
 ) -> Result<(), PlanError> {
-    if let Some(why) = bump.refused() {
-        return Err(PlanError::field("bump", why));
+    if let Some(reason) = bump.validation_error() {
+        return Err(PlanError::field("bump", reason));
     }
-    if *bump != Bump::Reckoned {
+    if *bump != RevisionBump::Calculated {
         return Ok(());
     }
-    let number = match (cluster, taken) {
+    let number = match (cluster, snapshot_revision) {
         (Some(cluster), Some(revision)) => {
             let marks = planner.inventory.revision_marks(cluster).await?;
-            reckon_bump(&marks, live, revision, planner.inventory.now())
+            calculate_bump(&marks, live_revision, revision, planner.inventory.now())
         }
-        _ => UNKNOWN,
+        _ => FALLBACK_BUMP,
     };
-    *bump = Bump::Revisions { number };
+    *bump = RevisionBump::Revisions { number };
     Ok(())
 }
 
 /// Whether the snapshot can be restored, whatever the hosts are.
 pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
     let name = &snapshot.name;
-    let good = match snapshot.unusable() {
+    let usable = match snapshot.unusable_reason() {
         None => Check::new("snapshot", name, Verdict::Pass, format!("intact, {} bytes", snapshot.bytes), ""),
-        Some(why) => Check::new("snapshot", name, Verdict::Fail, why, "Fix this problem, or choose another snapshot"),
+        Some(reason) => {
+            Check::new("snapshot", name, Verdict::Fail, reason, "Fix this problem, or choose another snapshot")
+        }
     };
-    let seal = match snapshot.sealed_by_etcd {
+    let checksum = match snapshot.etcd_checksum_valid {
         Some(true) => Check::new("etcd_digest", name, Verdict::Pass, "etcd checksum is valid", ""),
         Some(false) => {
             Check::new("etcd_digest", name, Verdict::Fail, "etcd checksum mismatch", "Choose another snapshot")
@@ -84,8 +86,8 @@ pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
     };
     let content = match &snapshot.content {
         Some(content) => {
-            let known = counted(content.keys.0, "live key");
-            Check::new("content", name, Verdict::Pass, format!("verified: {known}"), "")
+            let keys = pluralize(content.keys.0, "live key");
+            Check::new("content", name, Verdict::Pass, format!("verified: {keys}"), "")
         }
         None => Check::new(
             "content",
@@ -97,7 +99,7 @@ pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
         ),
     };
     let v2 = snapshot.omits_v2_data.then(|| v2_check(name, "the snapshot does not contain the cluster's v2 keys"));
-    [good, seal, content].into_iter().chain(v2).collect()
+    [usable, checksum, content].into_iter().chain(v2).collect()
 }
 
 /// Warns that keys in the v2 store are not preserved.
@@ -106,30 +108,32 @@ pub(crate) fn v2_check(subject: &str, finding: &str) -> Check {
 }
 
 /// Why etcd of this version does not start with the snapshot, in words; none if it does, or nobody knows.
-pub(crate) fn too_new(snapshot: &Snapshot, etcd: Version) -> Option<String> {
-    let taken = snapshot.version.filter(|taken| (taken.major, taken.minor) > (etcd.major, etcd.minor));
-    taken.map(|_| which(snapshot, etcd))
+pub(crate) fn too_new_message(snapshot: &Snapshot, etcd: Version) -> Option<String> {
+    let snapshot_version = snapshot
+        .version
+        .filter(|snapshot_version| (snapshot_version.major, snapshot_version.minor) > (etcd.major, etcd.minor));
+    snapshot_version.map(|_| version_message(snapshot, etcd))
 }
 
-fn which(snapshot: &Snapshot, etcd: Version) -> String {
-    format!("snapshot is from etcd {}; target version is {etcd}", snapshot.etcd().unwrap_or_default())
+fn version_message(snapshot: &Snapshot, etcd: Version) -> String {
+    format!("snapshot is from etcd {}; target version is {etcd}", snapshot.version_label().unwrap_or_default())
 }
 
 /// Whether etcd of this version reads the snapshot.
-pub(crate) fn version_check(subject: &str, snapshot: &Snapshot, etcd: Version, bump: Bump) -> Check {
-    let newer = snapshot.version.filter(|taken| *taken > etcd);
-    let (verdict, answer, advice) = match (snapshot.version, newer) {
-        _ if too_new(snapshot, etcd).is_some() => {
-            (Verdict::Fail, which(snapshot, etcd), "Install the snapshot's etcd version or a later one")
+pub(crate) fn version_check(subject: &str, snapshot: &Snapshot, etcd: Version, bump: RevisionBump) -> Check {
+    let newer = snapshot.version.filter(|snapshot_version| *snapshot_version > etcd);
+    let (verdict, message, advice) = match (snapshot.version, newer) {
+        _ if too_new_message(snapshot, etcd).is_some() => {
+            (Verdict::Fail, version_message(snapshot, etcd), "Install the snapshot's etcd version or a later one")
         }
-        _ if etcd < Version::FIRST_WITH_BUMP && bump != Bump::Not => (
+        _ if etcd < Version::FIRST_WITH_BUMP && bump != RevisionBump::Disabled => (
             Verdict::Fail,
             format!("etcd {etcd} does not support a revision bump; {} or later is required", Version::FIRST_WITH_BUMP),
             "Restore without a revision bump, and restart all clients that watch keys",
         ),
         (_, Some(_)) => (
             Verdict::Warn,
-            which(snapshot, etcd),
+            version_message(snapshot, etcd),
             "Patch releases of the same minor version can read each other's data, but the target version lacks \
              later fixes",
         ),
@@ -138,59 +142,59 @@ pub(crate) fn version_check(subject: &str, snapshot: &Snapshot, etcd: Version, b
             format!("the snapshot's etcd version is unknown; target version is {etcd}"),
             "etcd cannot start from a snapshot of a newer minor version",
         ),
-        (Some(_), None) => (Verdict::Pass, which(snapshot, etcd), ""),
+        (Some(_), None) => (Verdict::Pass, version_message(snapshot, etcd), ""),
     };
-    Check::new("version", subject, verdict, answer, advice)
+    Check::new("version", subject, verdict, message, advice)
 }
 
 /// Whether there is room where the data lies: for the old database, for the one that is brought and the one that is restored.
 pub(crate) fn disk_check(subject: &str, snapshot: &Snapshot, free: Option<u64>) -> Check {
-    let needed = (snapshot.bytes.0.saturating_mul(5) / 2).saturating_add(LOG_BYTES);
+    let needed = (snapshot.bytes.0.saturating_mul(5) / 2).saturating_add(WAL_BYTES);
     data_disk_check(subject, needed, free)
 }
 
 /// Whether the data directory has `needed` bytes free.
 pub(crate) fn data_disk_check(subject: &str, needed: u64, free: Option<u64>) -> Check {
-    let (verdict, answer) = space(needed, free, "the data directory");
+    let (verdict, message) = evaluate_space(needed, free, "the data directory");
     Check::new(
         "disk",
         subject,
         verdict,
-        answer,
+        message,
         "Free some disk space: the existing data is kept next to the restored data",
     )
 }
 
 /// Whether a host has room for so many bytes where they lie before root puts them beside the data.
 pub(crate) fn staging_check(subject: &str, bytes: u64, free: Option<u64>) -> Check {
-    let (verdict, answer) = space(bytes, free, STAGING);
-    Check::new("staging_disk", subject, verdict, answer, "Free disk space: files are uploaded to this directory first")
+    let (verdict, message) = evaluate_space(bytes, free, STAGING_DIR);
+    Check::new("staging_disk", subject, verdict, message, "Free disk space: files are uploaded to this directory first")
 }
 
 /// Unknown free space is only a warning, so that it cannot block a restore in an outage.
-fn space(needed: u64, free: Option<u64>, place: &str) -> (Verdict, String) {
+fn evaluate_space(needed: u64, free: Option<u64>, location: &str) -> (Verdict, String) {
     let needed_mib = needed.div_ceil(1 << 20);
     let Some(free) = free else {
-        return (Verdict::Warn, format!("cannot measure the free space in {place}; {needed_mib} MiB needed"));
+        return (Verdict::Warn, format!("cannot measure the free space in {location}; {needed_mib} MiB needed"));
     };
     let verdict = if free >= needed { Verdict::Pass } else { Verdict::Fail };
-    (verdict, format!("{} MiB free in {place}, {needed_mib} MiB needed", free >> 20))
+    (verdict, format!("{} MiB free in {location}, {needed_mib} MiB needed", free >> 20))
 }
 
 /// Describes the revision bump, if there is one.
-pub(crate) fn bump_note(bump: Bump) -> Option<String> {
+pub(crate) fn bump_note(bump: RevisionBump) -> Option<String> {
     bump.number().map(|number| {
         format!(
             "The revision is bumped by {} above the snapshot's revision, and all earlier revisions are marked \
              as compacted. Watchers and caches must resynchronize, so they cannot mistake an old revision for \
              a new one. The bump exceeds the number of revisions that can have been written since the snapshot.",
-            thousands(number.0)
+            format_thousands(number.0)
         )
     })
 }
 
 /// Warns if there is no revision bump.
-pub(crate) fn bump_warning(bump: Bump) -> Option<String> {
+pub(crate) fn bump_warning(bump: RevisionBump) -> Option<String> {
     bump.number().is_none().then(|| {
         "No revision bump: the cluster continues from the snapshot's revision. Restart all clients that watch \
          keys (Kubernetes, Patroni, caches), or they will silently miss changes."
@@ -199,19 +203,19 @@ pub(crate) fn bump_warning(bump: Bump) -> Option<String> {
 }
 
 /// What is lost, in words.
-pub(crate) fn loss_words(snapshot: &Snapshot, live: Option<Wide>) -> String {
+pub(crate) fn data_loss_warning(snapshot: &Snapshot, live_revision: Option<JsonU64>) -> String {
     let after = snapshot.lost_after();
-    match (snapshot.revision, live) {
-        (Some(taken), Some(live)) if live > taken => format!(
-            "Everything written {after} is lost: {}. The snapshot is at revision {taken}; the cluster is at {live}.",
-            counted(live.0.saturating_sub(taken.0), "revision")
+    match (snapshot.revision, live_revision) {
+        (Some(snapshot_version), Some(live_revision)) if live_revision > snapshot_version => format!(
+            "Everything written {after} is lost: {}. The snapshot is at revision {snapshot_version}; the cluster is at {live_revision}.",
+            pluralize(live_revision.0.saturating_sub(snapshot_version.0), "revision")
         ),
         _ => format!("Everything written {after} is lost."),
     }
 }
 
 /// What becomes of etcd's own users, in words; none where the cluster wants nothing from its clients.
-pub(crate) fn users_words(record: &ClusterRecord) -> Option<String> {
+pub(crate) fn auth_revert_warning(record: &ClusterRecord) -> Option<String> {
     record.access.as_ref().map(|_| {
         "etcd users, roles and passwords revert to their state in the snapshot. If etcd then rejects the \
          console's login, reset that user's password on a member's host and retry."
@@ -221,13 +225,13 @@ pub(crate) fn users_words(record: &ClusterRecord) -> Option<String> {
 
 /// The revision that a restored cluster begins at, where the snapshot's is known. It stays readable though all before it is marked
 /// as compacted, until somebody compacts beyond it.
-pub(crate) fn begins_at(snapshot: &Snapshot, bump: Bump) -> Option<Wide> {
-    Some(Wide(snapshot.revision?.0.saturating_add(bump.number().map_or(0, |number| number.0))))
+pub(crate) fn initial_revision(snapshot: &Snapshot, bump: RevisionBump) -> Option<JsonU64> {
+    Some(JsonU64(snapshot.revision?.0.saturating_add(bump.number().map_or(0, |number| number.0))))
 }
 
 /// As plans name it, and whether etcdutl can hold it against etcd's own digest.
-pub(crate) fn named(snapshot: &Snapshot) -> (SnapshotRef, bool) {
-    (SnapshotRef::from(snapshot), snapshot.sealed_by_etcd == Some(true))
+pub(crate) fn snapshot_ref(snapshot: &Snapshot) -> (SnapshotRef, bool) {
+    (SnapshotRef::from(snapshot), snapshot.etcd_checksum_valid == Some(true))
 }
 
 #[cfg(test)]
@@ -235,7 +239,7 @@ pub(crate) mod tests {
     use super::*;
     use quorate_domain::{
         Timestamp, VaultId,
-        snapshots::{Content, SnapshotState},
+        snapshots::{ContentSummary, SnapshotState},
     };
 
     /// A good one of etcd 3.5.16 at revision 1000.
@@ -250,61 +254,61 @@ pub(crate) mod tests {
             member: "lab1".into(),
             etcd_cluster: "7".into(),
             version: Some(Version::new(3, 5, 16)),
-            revision: Some(Wide(1000)),
-            bytes: Wide(1 << 30),
-            expected: Wide(1 << 30),
+            revision: Some(JsonU64(1000)),
+            bytes: JsonU64(1 << 30),
+            expected: JsonU64(1 << 30),
             sha256: "ab".into(),
-            content: Some(Content { keys: Wide(7), digest: "cd".into() }),
+            content: Some(ContentSummary { keys: JsonU64(7), digest: "cd".into() }),
             ..quorate_domain::fixtures::snapshot()
         }
     }
 
     #[test]
-    fn a_newer_minor_version_and_one_that_cannot_raise_revisions_are_refused() {
+    fn rejects_a_newer_minor_version_and_an_unsupported_bump() {
         let verdict = |etcd, bump| version_check("lab1", &sample(), etcd, bump).verdict;
-        let bump = Bump::Revisions { number: Wide(5) };
+        let bump = RevisionBump::Revisions { number: JsonU64(5) };
         assert_eq!(verdict(Version::new(3, 5, 16), bump), Verdict::Pass);
         assert_eq!(verdict(Version::new(3, 6, 0), bump), Verdict::Pass);
         assert_eq!(verdict(Version::new(3, 5, 12), bump), Verdict::Warn);
-        assert_eq!(verdict(Version::new(3, 4, 30), Bump::Not), Verdict::Fail);
+        assert_eq!(verdict(Version::new(3, 4, 30), RevisionBump::Disabled), Verdict::Fail);
         let old = Snapshot { version: Some(Version::new(3, 5, 1)), ..sample() };
         assert_eq!(version_check("lab1", &old, Version::new(3, 5, 9), bump).verdict, Verdict::Fail);
-        assert_eq!(version_check("lab1", &old, Version::new(3, 5, 9), Bump::Not).verdict, Verdict::Pass);
+        assert_eq!(version_check("lab1", &old, Version::new(3, 5, 9), RevisionBump::Disabled).verdict, Verdict::Pass);
         // A file that only names its line.
-        let brought = |minor| Snapshot { version: Some(Version::new(3, minor, 0)), ..sample() };
-        let check = version_check("lab1", &brought(6), Version::new(3, 5, 30), bump);
-        let told = (check.verdict, check.answer.as_str());
-        assert_eq!(told, (Verdict::Fail, "snapshot is from etcd 3.6; target version is 3.5.30"));
-        assert_eq!(version_check("lab1", &brought(5), Version::new(3, 5, 16), bump).verdict, Verdict::Pass);
+        let uploaded = |minor| Snapshot { version: Some(Version::new(3, minor, 0)), ..sample() };
+        let check = version_check("lab1", &uploaded(6), Version::new(3, 5, 30), bump);
+        let actual = (check.verdict, check.message.as_str());
+        assert_eq!(actual, (Verdict::Fail, "snapshot is from etcd 3.6; target version is 3.5.30"));
+        assert_eq!(version_check("lab1", &uploaded(5), Version::new(3, 5, 16), bump).verdict, Verdict::Pass);
     }
 
     #[test]
-    fn a_snapshot_that_is_not_whole_is_refused_and_one_that_is_not_known_well_is_said() {
+    fn unusable_snapshot_fails_and_unverified_snapshot_warns() {
         let verdicts = |snapshot: &Snapshot| snapshot_checks(snapshot).iter().map(|c| c.verdict).collect::<Vec<_>>();
         assert_eq!(verdicts(&sample()), [Verdict::Pass; 3]);
-        let cut = Snapshot { state: SnapshotState::Failed, problem: "cut off".into(), ..sample() };
-        assert_eq!(verdicts(&cut)[0], Verdict::Fail);
+        let truncated = Snapshot { state: SnapshotState::Failed, problem: "cut off".into(), ..sample() };
+        assert_eq!(verdicts(&truncated)[0], Verdict::Fail);
         let locked = Snapshot { encrypted: true, locked: true, ..sample() };
-        let refused = Snapshot { refused: true, problem: "etcd does not start with it".into(), ..sample() };
-        for (snapshot, why) in [(locked, "no identity to decrypt it"), (refused, "etcd does not start with it")] {
+        let refused = Snapshot { rejected_by_etcd: true, problem: "etcd does not start with it".into(), ..sample() };
+        for (snapshot, reason) in [(locked, "no identity to decrypt it"), (refused, "etcd does not start with it")] {
             let check = snapshot_checks(&snapshot).remove(0);
-            assert!(check.verdict == Verdict::Fail && check.answer.contains(why), "{check:?}");
+            assert!(check.verdict == Verdict::Fail && check.message.contains(reason), "{check:?}");
         }
-        let copied = Snapshot { sealed_by_etcd: None, content: None, ..sample() };
+        let copied = Snapshot { etcd_checksum_valid: None, content: None, ..sample() };
         assert_eq!(verdicts(&copied), [Verdict::Pass, Verdict::Warn, Verdict::Warn]);
     }
 
     #[test]
     fn unknown_free_space_is_not_zero() {
         let check = disk_check("lab1", &sample(), None);
-        assert!(check.verdict == Verdict::Warn && check.answer.starts_with("cannot measure"), "{check:?}");
+        assert!(check.verdict == Verdict::Warn && check.message.starts_with("cannot measure"), "{check:?}");
         assert_eq!(disk_check("lab1", &sample(), Some(0)).verdict, Verdict::Fail);
     }
 
     #[test]
-    fn what_is_lost_is_a_number_where_the_cluster_answers() {
-        assert!(loss_words(&sample(), Some(Wide(1500))).contains("500 revisions"));
-        assert!(loss_words(&sample(), Some(Wide(1001))).contains("is lost: 1 revision. The snapshot is at"));
-        assert!(!loss_words(&sample(), None).contains("revisions"));
+    fn data_loss_counts_revisions_if_the_live_revision_is_known() {
+        assert!(data_loss_warning(&sample(), Some(JsonU64(1500))).contains("500 revisions"));
+        assert!(data_loss_warning(&sample(), Some(JsonU64(1001))).contains("is lost: 1 revision. The snapshot is at"));
+        assert!(!data_loss_warning(&sample(), None).contains("revisions"));
     }
 }

@@ -2,7 +2,7 @@
 //! where the bytes go, so TLS still verifies the host in the URL.
 
 use quorate_domain::{
-    cluster::Reach,
+    cluster::ConnectionMode,
     names::{is_loopback, split_url},
 };
 use quorate_etcd::Via;
@@ -10,10 +10,11 @@ use quorate_remote::{Command, Host};
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::{net::lookup_host, time::timeout};
 
-const LOOKUP: Duration = Duration::from_secs(1);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Debian maps a host's own name to 127.0.1.1, where etcd rarely listens. Prints the address that sshd was reached at instead.
-const OWN_NAME: &str = r#"case $(getent ahosts "$1" | head -n 1) in 127.*) set -- $SSH_CONNECTION; echo "$3" ;; esac"#;
+const OWN_ADDRESS_SCRIPT: &str =
+    r#"case $(getent ahosts "$1" | head -n 1) in 127.*) set -- $SSH_CONNECTION; echo "$3" ;; esac"#;
 
 /// The way to `url`. `host` connects to the member's host, and is awaited only if a tunnel is needed.
 ///
@@ -22,23 +23,23 @@ const OWN_NAME: &str = r#"case $(getent ahosts "$1" | head -n 1) in 127.*) set -
 ///
 /// # Errors
 /// The tunnel cannot be opened.
-pub async fn via(
-    reach: Reach,
+pub async fn transport(
+    connection_mode: ConnectionMode,
     url: &str,
     host: Option<impl Future<Output = Result<Arc<Host>, String>>>,
 ) -> Result<Via, String> {
-    let (host, (address, port)) = match (reach, host, split_url(url)) {
-        (Reach::Ssh, None, _) => return Err("no registered host for the SSH tunnel".into()),
-        (Reach::Ssh, Some(host), authority) => (host, authority?),
-        (Reach::Direct, Some(host), Ok(authority)) => (host, authority),
-        (Reach::Direct, ..) => return Ok(Via::Direct),
+    let (host, (address, port)) = match (connection_mode, host, split_url(url)) {
+        (ConnectionMode::Ssh, None, _) => return Err("no registered host for the SSH tunnel".into()),
+        (ConnectionMode::Ssh, Some(host), authority) => (host, authority?),
+        (ConnectionMode::Direct, Some(host), Ok(authority)) => (host, authority),
+        (ConnectionMode::Direct, ..) => return Ok(Via::Direct),
     };
-    if reach == Reach::Direct && resolves(&address).await {
+    if connection_mode == ConnectionMode::Direct && resolves(&address).await {
         return Ok(Via::Direct);
     }
     let host = host.await?;
-    let far = far_end(&host, &address).await;
-    host.tunnel(&far, port).await.map(Via::Unix).map_err(|error| error.to_string())
+    let destination = tunnel_destination(&host, &address).await;
+    host.tunnel(&destination, port).await.map(Via::Unix).map_err(|error| error.to_string())
 }
 
 /// Whether the console can resolve `address`.
@@ -48,16 +49,16 @@ pub(crate) async fn resolves(address: &str) -> bool {
 
 /// The addresses that `name` has on the console.
 pub(crate) async fn lookup(name: &str) -> Vec<String> {
-    let found = timeout(LOOKUP, lookup_host((name.to_owned(), 0))).await.ok().and_then(Result::ok);
-    found.into_iter().flatten().map(|address| address.ip().to_string()).collect()
+    let addresses = timeout(LOOKUP_TIMEOUT, lookup_host((name.to_owned(), 0))).await.ok().and_then(Result::ok);
+    addresses.into_iter().flatten().map(|address| address.ip().to_string()).collect()
 }
 
 /// Where a tunnel through `host` must end to reach `address`.
-pub(crate) async fn far_end(host: &Host, address: &str) -> String {
+pub(crate) async fn tunnel_destination(host: &Host, address: &str) -> String {
     if address.parse::<IpAddr>().is_ok() || is_loopback(address) {
         return address.to_owned();
     }
-    let output = host.run(Command::script(OWN_NAME, &[address]).deadline(Duration::from_secs(3))).await;
-    let own = output.ok().and_then(|output| output.text().trim().parse::<IpAddr>().ok());
-    own.map_or_else(|| address.to_owned(), |ip| ip.to_string())
+    let output = host.run(Command::script(OWN_ADDRESS_SCRIPT, &[address]).deadline(Duration::from_secs(3))).await;
+    let own_address = output.ok().and_then(|output| output.text().trim().parse::<IpAddr>().ok());
+    own_address.map_or_else(|| address.to_owned(), |ip| ip.to_string())
 }

@@ -2,12 +2,12 @@
 //! order; it is executed in the lab by a test and must reach the same end state.
 
 use crate::{
-    effect::{Action, ClusterTarget, Condition, Effect, HostPart, KeysCall, Place, Run, SshKeyWork},
+    effect::{Action, ClusterTarget, Condition, Effect, HostCleanup, KeysCall, LaneLocation, Run, SshKeyWork},
     plan::{Lane, Login, Plan, Step},
-    shell::{line, word},
+    shell::{command_line, quote},
     steps::retire::Retirement,
 };
-use etcdctl::ctl;
+use etcdctl::etcdctl_command;
 use quorate_domain::{
     HostId,
     operation::{Progress, StepState},
@@ -17,37 +17,37 @@ use std::fmt::Write as _;
 mod alarms;
 mod auth;
 mod etcdctl;
-mod left;
 mod members;
 mod pki;
+mod remaining;
 mod snapshots;
 mod space;
 mod version;
 
-pub use left::left;
+pub use remaining::remaining_runbook;
 
 /// The script of a whole plan.
 pub fn render(plan: &Plan) -> String {
-    rest(plan, &Progress::new(plan.steps.len()))
+    render_remaining(plan, &Progress::new(plan.steps.len()))
 }
 
 /// What is left of a plan, from the step that is next. Those before it stand there as comments: done again they would stop what runs.
-pub fn rest(plan: &Plan, progress: &Progress) -> String {
-    let of = plan.steps.len();
-    let from = progress.next_step().unwrap_or(of).min(of);
-    let left = &plan.steps[from..];
-    let mut out = head(plan);
-    out.push_str(&so_far(progress, from));
+pub fn render_remaining(plan: &Plan, progress: &Progress) -> String {
+    let total = plan.steps.len();
+    let from = progress.next_step().unwrap_or(total).min(total);
+    let remaining_steps = &plan.steps[from..];
+    let mut out = header(plan);
+    out.push_str(&progress_comments(progress, from));
     out.push_str(&pki::preamble(plan));
-    out.push_str(&etcdctl::preamble(plan, left));
-    for (at, step) in plan.steps.iter().enumerate() {
-        let title = format!("{} of {of}: {}", at + 1, step.title);
-        if at < from && !snapshots::is_read_again(step, left) {
-            let skipped = progress.steps.get(at) == Some(&StepState::Skipped);
-            let how = if skipped { "skipped" } else { "done" };
-            let _ = writeln!(out, "\n# {how}: {}", title.replace('\n', " "));
+    out.push_str(&etcdctl::preamble(plan, remaining_steps));
+    for (index, step) in plan.steps.iter().enumerate() {
+        let title = format!("{} of {total}: {}", index + 1, step.title);
+        if index < from && !snapshots::must_verify_again(step, remaining_steps) {
+            let skipped = progress.steps.get(index) == Some(&StepState::Skipped);
+            let outcome = if skipped { "skipped" } else { "done" };
+            let _ = writeln!(out, "\n# {outcome}: {}", title.replace('\n', " "));
         } else {
-            let _ = writeln!(out, "\nstep {}", word(&title));
+            let _ = writeln!(out, "\nstep {}", quote(&title));
             out.push_str(&step_script(plan, step));
         }
     }
@@ -55,7 +55,7 @@ pub fn rest(plan: &Plan, progress: &Progress) -> String {
     out
 }
 
-fn head(plan: &Plan) -> String {
+fn header(plan: &Plan) -> String {
     format!(
         "#!/bin/bash\n\
          # {}\n\
@@ -70,28 +70,28 @@ fn head(plan: &Plan) -> String {
 }
 
 /// How far an operation went before its step `from`, and what became of that one; nothing of a plan that was not begun.
-fn so_far(progress: &Progress, from: usize) -> String {
-    let (of, next) = (progress.steps.len(), from + 1);
+fn progress_comments(progress: &Progress, from: usize) -> String {
+    let (total, next) = (progress.steps.len(), from + 1);
     let done = if from == 0 {
         String::new()
     } else {
-        format!("# {from} of {of} steps are already done and appear only as comments.\n")
+        format!("# {from} of {total} steps are already done and appear only as comments.\n")
     };
-    let begun = match progress.steps.get(from) {
+    let interrupted = match progress.steps.get(from) {
         None | Some(StepState::Waiting | StepState::Undone) => String::new(),
         Some(StepState::Undoing | StepState::UndoFailed) => {
             format!("# Step {next} was being rolled back. This script runs it again.\n")
         }
         Some(_) => format!("# Step {next} was started but not completed. This script runs it from the beginning.\n"),
     };
-    done + &begun
+    done + &interrupted
 }
 
 fn step_script(plan: &Plan, step: &Step) -> String {
     let mut script = String::new();
-    if let Some(question) = &step.waits {
-        let text = format!("{} Press Enter: {}", question.sentence, question.label);
-        let _ = writeln!(script, "echo {} >&2; read -r _ </dev/tty", word(&text));
+    if let Some(confirmation) = &step.confirmation {
+        let text = format!("{} Press Enter: {}", confirmation.prompt, confirmation.label);
+        let _ = writeln!(script, "echo {} >&2; read -r _ </dev/tty", quote(&text));
     }
     let lanes: Vec<String> = step.lanes.iter().map(|lane| lane_script(plan, lane)).collect();
     script + &in_parallel(&lanes)
@@ -110,11 +110,11 @@ fn in_parallel(lanes: &[String]) -> String {
 
 /// Where a lane's commands run; none where there is no host for them.
 fn login_of<'p>(plan: &'p Plan, lane: &Lane) -> Option<&'p Login> {
-    let login = match &lane.place {
-        Place::Host { id, .. } => plan.logins.iter().find(|(host, _)| host == id),
+    let login = match &lane.location {
+        LaneLocation::Host { id, .. } => plan.logins.iter().find(|(host, _)| host == id),
         // Cluster calls run as etcdctl on the first host: it is there and reaches the members.
-        Place::Cluster { .. } => plan.logins.first(),
-        Place::Console => None,
+        LaneLocation::Cluster { .. } => plan.logins.first(),
+        LaneLocation::Console => None,
     };
     login.map(|(_, login)| login)
 }
@@ -122,20 +122,20 @@ fn login_of<'p>(plan: &'p Plan, lane: &Lane) -> Option<&'p Login> {
 fn lane_script(plan: &Plan, lane: &Lane) -> String {
     let Some(login) = login_of(plan, lane) else {
         // Work on keys, and in the console, needs no host.
-        let said = lane.actions.iter().filter_map(|action| match &action.effect {
-            Effect::Keys { cluster, call } => Some(format!("{}\n", by_hand(cluster, call))),
+        let lines = lane.actions.iter().filter_map(|action| match &action.effect {
+            Effect::Keys { cluster, call } => Some(format!("{}\n", manual_keys_notice(cluster, call))),
             Effect::Pki(work) => Some(format!("{}\n", pki::script(work, None))),
-            Effect::SshKey(work) => Some(format!("{}\n", by_console(*work, lane.place.name()))),
+            Effect::SshKey(work) => Some(format!("{}\n", console_only_notice(*work, lane.location.name()))),
             _ => None,
         });
-        return said.collect();
+        return lines.collect();
     };
     let mut body = String::new();
     for action in &lane.actions {
         body.push_str(&action_script(&plan.logins, login, action));
     }
     if lane.rolls_back {
-        body = version::rolling_back(plan, login, lane, &body);
+        body = version::with_rollback(plan, login, lane, &body);
     }
     match &lane.unless {
         Some(condition) if !body.is_empty() => {
@@ -147,19 +147,19 @@ fn lane_script(plan: &Plan, lane: &Lane) -> String {
     }
 }
 
-fn remote(login: &Login, argv: &[String]) -> String {
-    let command = if login.sudo { format!("sudo -n -- {}", line(argv)) } else { line(argv) };
-    format!("on {} {} {}", word(&login.destination), login.port, word(&command))
+fn remote_command(login: &Login, argv: &[String]) -> String {
+    let command = if login.sudo { format!("sudo -n -- {}", command_line(argv)) } else { command_line(argv) };
+    format!("on {} {} {}", quote(&login.destination), login.port, quote(&command))
 }
 
-fn remote_words(login: &Login, words: &[&str]) -> String {
-    remote(login, &words.iter().map(|w| (*w).to_owned()).collect::<Vec<_>>())
+fn remote_args(login: &Login, args: &[&str]) -> String {
+    remote_command(login, &args.iter().map(|w| (*w).to_owned()).collect::<Vec<_>>())
 }
 
 fn run_script(login: &Login, run: &Run) -> String {
     let command = match &run.stdin {
-        Some(text) => format!("printf %s {} | {}", word(text), remote(login, &run.argv)),
-        None => format!("{} </dev/null", remote(login, &run.argv)),
+        Some(text) => format!("printf %s {} | {}", quote(text), remote_command(login, &run.argv)),
+        None => format!("{} </dev/null", remote_command(login, &run.argv)),
     };
     match run.also_ok.as_slice() {
         [] => command,
@@ -176,8 +176,8 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
         Effect::PutFile { path, owner, group, mode, content, .. } => {
             let mode = format!("{mode:04o}");
             let dir = path.rsplit_once('/').map_or("/", |(dir, _)| dir);
-            let put = remote_words(login, &["install", "-o", owner, "-g", group, "-m", &mode, "/dev/stdin", path]);
-            format!("{} </dev/null\n{put} {}", remote_words(login, &["mkdir", "-p", dir]), here_document(content))
+            let put = remote_args(login, &["install", "-o", owner, "-g", group, "-m", &mode, "/dev/stdin", path]);
+            format!("{} </dev/null\n{put} {}", remote_args(login, &["mkdir", "-p", dir]), here_document(content))
         }
         Effect::PushArchive { version, arch, sha256, base_url, path } => {
             let archive = format!("{}.tar.gz", version.archive_stem(*arch));
@@ -188,13 +188,13 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
                  echo {}\"  $archive\" | sha256sum --check --strict -\n\
                  {} <\"$archive\"\n\
                  rm -f \"$archive\"",
-                word(&format!("{base_url}/v{version}/{archive}")),
-                word(sha256),
-                remote_words(login, &["install", "-D", "-m", "0600", "/dev/stdin", path]),
+                quote(&format!("{base_url}/v{version}/{archive}")),
+                quote(sha256),
+                remote_args(login, &["install", "-D", "-m", "0600", "/dev/stdin", path]),
             )
         }
         Effect::Guard { condition, otherwise } => {
-            format!("{{ {}; }} || {{ echo {} >&2; exit 1; }}", condition_script(login, condition), word(otherwise))
+            format!("{{ {}; }} || {{ echo {} >&2; exit 1; }}", condition_script(login, condition), quote(otherwise))
         }
         Effect::ForgetCluster { name } => {
             format!("# in Quorate: remove cluster {} from the console", name.replace('\n', " "))
@@ -207,17 +207,17 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
         Effect::Canary { cluster, key } => canary_script(login, cluster, key),
         Effect::ClearAlarms { cluster, quota, corrupt } => alarms::clear(logins, login, cluster, quota.0, *corrupt),
         Effect::Member { cluster, call, deadline_seconds } => members::call(login, cluster, call, *deadline_seconds),
-        Effect::Keys { cluster, call } => by_hand(cluster, call),
+        Effect::Keys { cluster, call } => manual_keys_notice(cluster, call),
         Effect::Auth { cluster, call } => auth::call(login, cluster, call),
         Effect::Space { cluster, call } => space::call(login, cluster, call),
         Effect::SaveMembers { cluster } => version::save_members(login, cluster),
         Effect::Downgrade { cluster, to } => version::downgrade(login, cluster, *to),
-        Effect::Snapshot(work) => snapshots::work(logins, login, work),
+        Effect::Snapshot(work) => snapshots::script(logins, login, work),
         Effect::Pki(work) => pki::script(work, Some(login)),
-        Effect::SshKey(work) => by_console(*work, &login.destination),
+        Effect::SshKey(work) => console_only_notice(*work, &login.destination),
         // A command, because a lane of nothing else must not be empty.
         Effect::UpdateCluster(_) => ": # nothing to do on the hosts; the console updates its inventory".to_owned(),
-        Effect::LeaveHostTask(part) => once_it_is_back(part),
+        Effect::CreateHostTask(task) => host_cleanup_notice(task),
         Effect::CloseHostTask(_) => "# in Quorate: discard the task on the host's page".to_owned(),
         Effect::RegisterCluster(new) => {
             format!("# in Quorate: adopt cluster {} when a console is available again", new.name.replace('\n', " "))
@@ -231,64 +231,68 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
 
 /// Tells whoever runs the script what is to be done with many keys: etcdctl has no command that guards a batch by what was
 /// seen, and what the console keeps is sealed.
-fn by_hand(cluster: &ClusterTarget, call: &KeysCall) -> String {
-    let text = format!("Run manually with etcdctl --endpoints={}: {}", cluster.endpoints(), call.words());
-    format!("echo {} >&2", word(&text))
+fn manual_keys_notice(cluster: &ClusterTarget, call: &KeysCall) -> String {
+    let text = format!("Run manually with etcdctl --endpoints={}: {}", cluster.endpoints(), call.summary());
+    format!("echo {} >&2", quote(&text))
 }
 
 /// Tells whoever runs the script what only the console can do: it alone has its key.
-fn by_console(work: SshKeyWork, host: &str) -> String {
-    format!("echo {} >&2", word(&format!("Only Quorate can do this: {}", work.words(host))))
+fn console_only_notice(work: SshKeyWork, host: &str) -> String {
+    format!("echo {} >&2", quote(&format!("Only Quorate can do this: {}", work.summary(host))))
 }
 
 /// Tells whoever runs the script what is left to be done on a host that is not reached.
-fn once_it_is_back(part: &HostPart) -> String {
-    let actions = Retirement { unit: &part.layout.unit, data_dir: &part.data_dir, wal_dir: None, token: &part.token };
-    let actions = actions.manual();
+fn host_cleanup_notice(task: &HostCleanup) -> String {
+    let actions = Retirement { unit: &task.layout.unit, data_dir: &task.data_dir, wal_dir: None, token: &task.token };
+    let actions = actions.manual_actions();
     let commands: Vec<String> = actions
         .iter()
         .filter_map(|action| match &action.effect {
-            Effect::Run(run) => Some(line(&run.argv)),
+            Effect::Run(run) => Some(command_line(&run.argv)),
             _ => None,
         })
         .collect();
     let text = format!(
         "If {} is unreachable, run these commands on it as root when it is back online: {}",
-        part.host_name,
+        task.host_name,
         commands.join("; ")
     );
-    format!("echo {} >&2", word(&text))
+    format!("echo {} >&2", quote(&text))
 }
 
 /// `content` as a here-document, which people can read. It may be a file of somebody else's host: no line of it ends the document, or
 /// what follows would run where the script does.
 fn here_document(content: &str) -> String {
-    let mut end = "QUORATE_FILE".to_owned();
-    while content.lines().any(|line| line == end) {
-        end.push('_');
+    let mut delimiter = "QUORATE_FILE".to_owned();
+    while content.lines().any(|line| line == delimiter) {
+        delimiter.push('_');
     }
     let newline = if content.is_empty() || content.ends_with('\n') { "" } else { "\n" };
-    format!("<<'{end}'\n{content}{newline}{end}")
+    format!("<<'{delimiter}'\n{content}{newline}{delimiter}")
 }
 
 fn condition_script(login: &Login, condition: &Condition) -> String {
     match condition {
-        Condition::Succeeds { argv } => format!("{} </dev/null >/dev/null 2>&1", remote(login, argv)),
+        Condition::Succeeds { argv } => format!("{} </dev/null >/dev/null 2>&1", remote_command(login, argv)),
         Condition::Prints { argv, text } => {
-            format!("{} </dev/null 2>/dev/null | grep -xF {} >/dev/null", remote(login, argv), word(text.trim()))
+            format!(
+                "{} </dev/null 2>/dev/null | grep -xF {} >/dev/null",
+                remote_command(login, argv),
+                quote(text.trim())
+            )
         }
         Condition::MembersAgree { cluster, down } => members::healthy(login, cluster, |m| !down.contains(&m.name)),
         Condition::ContentIs { cluster, member, content, revision } => {
-            members::content(login, cluster, member, content, *revision)
+            members::key_count_matches(login, cluster, member, content, *revision)
         }
         Condition::NoQuorum { cluster, .. } => etcdctl::no_quorum(login, cluster),
         Condition::Serves { member, peer, path, .. } => {
             let url = if *peer { &member.peer_url } else { &member.client_url };
             let script = r#"file=$(openssl x509 -in "$2") &&
 [ "$(openssl s_client -connect "${1#*://}" 2>/dev/null | openssl x509)" = "$file" ]"#;
-            format!("{} </dev/null", remote_words(login, &["sh", "-c", script, "sh", url, path]))
+            format!("{} </dev/null", remote_args(login, &["sh", "-c", script, "sh", url, path]))
         }
-        Condition::Leads { member, .. } => members::leads(login, member),
+        Condition::Leads { member, .. } => members::is_leader(login, member),
         Condition::Version { cluster, state } => version::state(login, cluster, state),
         Condition::CanStop { cluster, member } => members::healthy(login, cluster, |m| m.name != member.name),
         Condition::CaughtUp { cluster, member, entries } => members::caught_up(login, cluster, member, *entries),
@@ -297,12 +301,12 @@ fn condition_script(login: &Login, condition: &Condition) -> String {
 
 fn canary_script(login: &Login, cluster: &ClusterTarget, key: &str) -> String {
     let endpoints = members::endpoints(cluster);
-    let mut lines = vec![ctl(login, &["--endpoints", &endpoints, "put", key, "canary"])];
+    let mut lines = vec![etcdctl_command(login, &["--endpoints", &endpoints, "put", key, "canary"])];
     for member in cluster.members.iter().filter(|member| !member.loopback) {
-        let get = ctl(login, &["--endpoints", &member.client_url, "get", "--print-value-only", key]);
+        let get = etcdctl_command(login, &["--endpoints", &member.client_url, "get", "--print-value-only", key]);
         lines.push(format!("{get} | grep -qx canary"));
     }
-    lines.push(ctl(login, &["--endpoints", &endpoints, "del", key]));
+    lines.push(etcdctl_command(login, &["--endpoints", &endpoints, "del", key]));
     lines.join("\n")
 }
 

@@ -3,18 +3,18 @@
 use crate::{
     context::Planner,
     effect::{Action, ClusterTarget, Condition, Effect, MemberTarget, SpaceCall},
-    membership::{self, PlanningContext, Seat, alarms},
+    membership::{self, ClusterMember, PlanningContext, alarms},
     plan::{Lane, Plan, Step},
-    steps::Part,
+    steps::ReversibleActions,
 };
 use futures::future::join_all;
 use quorate_domain::{
     MemberId,
     cluster::{MemberStatus, NOSPACE},
     plan::{Check, Verdict},
-    quorum::Change,
+    plural::format_bytes,
+    quorum::MembershipChange,
     space::fragmentation,
-    words::bytes,
 };
 use quorate_etcd::{MemberClient, Range, RangeEnd};
 use quorate_remote::{Command, Host};
@@ -26,7 +26,7 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
 const HEALTHY_SECONDS: u32 = 900;
 
 /// The free bytes in each member's data directory, or why they are unknown.
-pub(crate) type Disks = BTreeMap<MemberId, Result<u64, String>>;
+pub(crate) type FreeDiskSpace = BTreeMap<MemberId, Result<u64, String>>;
 
 /// The free bytes on the file system of `directory`.
 pub(crate) async fn free_bytes(host: &Host, directory: &str) -> Result<u64, String> {
@@ -37,51 +37,52 @@ pub(crate) async fn free_bytes(host: &Host, directory: &str) -> Result<u64, Stri
 }
 
 /// The disk space for a second copy of a database.
-pub(crate) fn room_for_copy(size: u64) -> u64 {
+pub(crate) fn space_for_copy(size: u64) -> u64 {
     size + size / 10
 }
 
 /// Reads the free disk space of all members.
-pub(crate) async fn disks(scene: &PlanningContext) -> Disks {
-    join_all(scene.seats.iter().map(disk)).await.into_iter().collect()
+pub(crate) async fn free_disk_space(context: &PlanningContext) -> FreeDiskSpace {
+    join_all(context.members.iter().map(member_free_space)).await.into_iter().collect()
 }
 
-async fn disk(seat: &Seat) -> (MemberId, Result<u64, String>) {
-    let free = match (&seat.reached, &seat.connection, &seat.record) {
+async fn member_free_space(member: &ClusterMember) -> (MemberId, Result<u64, String>) {
+    let free = match (&member.host_access, &member.connection, &member.record) {
         (Ok(()), Some(host), Some(record)) => free_bytes(host, &record.data_dir).await,
-        _ => Err(seat.reached.clone().err().unwrap_or_default()),
+        _ => Err(member.host_access.clone().err().unwrap_or_default()),
     };
-    (seat.listed.id, free)
+    (member.listed.id, free)
 }
 
 /// Whether a member's disk has `needed` bytes free. The verdict is `otherwise` if not.
-pub(crate) fn disk_check(seat: &Seat, disks: &Disks, needed: u64, otherwise: Verdict) -> Check {
-    let (verdict, answer) = match disks.get(&seat.listed.id).cloned().unwrap_or(Ok(0)) {
+pub(crate) fn disk_check(member: &ClusterMember, disks: &FreeDiskSpace, needed: u64, otherwise: Verdict) -> Check {
+    let (verdict, message) = match disks.get(&member.listed.id).cloned().unwrap_or(Ok(0)) {
         Ok(free) => {
-            let answer = format!("{} free, up to {} needed", bytes(free), bytes(needed));
-            (if free < needed { otherwise } else { Verdict::Pass }, answer)
+            let message = format!("{} free, up to {} needed", format_bytes(free), format_bytes(needed));
+            (if free < needed { otherwise } else { Verdict::Pass }, message)
         }
-        Err(why) => (Verdict::Warn, format!("not checked: {why}")),
+        Err(reason) => (Verdict::Warn, format!("not checked: {reason}")),
     };
-    let advice = format!("Make sure that {} is free in the data directory, for a copy of the database", bytes(needed));
-    Check::new("disk_space", seat.name(), verdict, answer, advice)
+    let advice =
+        format!("Make sure that {} is free in the data directory, for a copy of the database", format_bytes(needed));
+    Check::new("disk_space", member.name(), verdict, message, advice)
 }
 
 /// A member's status, if it responded.
-pub(crate) fn status<'s>(scene: &'s PlanningContext, seat: &Seat) -> Option<&'s MemberStatus> {
-    Some(&scene.seen.as_ref().ok()?.answers.get(&seat.listed.id)?.status)
+pub(crate) fn status<'s>(context: &'s PlanningContext, member: &ClusterMember) -> Option<&'s MemberStatus> {
+    Some(&context.observation.as_ref().ok()?.statuses.get(&member.listed.id)?.status)
 }
 
 /// A client of the leader.
-pub(crate) async fn leader(planner: &Planner, scene: &PlanningContext) -> Option<MemberClient> {
-    let member = scene.seen.as_ref().ok()?.places.get(&scene.roster.leader?)?;
-    planner.client(&scene.target(), member).await.ok()
+pub(crate) async fn leader_client(planner: &Planner, context: &PlanningContext) -> Option<MemberClient> {
+    let member = context.observation.as_ref().ok()?.targets.get(&context.roster.leader?)?;
+    planner.client(&context.target(), member).await.ok()
 }
 
 /// A warning if the cluster stores Kubernetes objects.
 pub(crate) async fn kubernetes_check(leader: Option<&MemberClient>) -> Option<Check> {
     let end = RangeEnd::Before(b"/registry0".to_vec());
-    let objects = Range { end, count_only: true, ..Range::of("/registry/") };
+    let objects = Range { end, count_only: true, ..Range::single("/registry/") };
     let count = leader?.range(&objects, DEADLINE).await.ok()?.count;
     let advice = "kube-apiserver compacts etcd every 5 minutes by default. An additional compaction can make its watches and \
                   paginated lists start again";
@@ -89,53 +90,60 @@ pub(crate) async fn kubernetes_check(leader: Option<&MemberClient>) -> Option<Ch
 }
 
 /// Whether an alarm of this type is raised.
-pub(crate) fn has_alarm(scene: &PlanningContext, name: &str) -> bool {
-    alarms::of(scene).iter().any(|alarm| alarm.name == name)
+pub(crate) fn has_alarm(context: &PlanningContext, name: &str) -> bool {
+    alarms::active(context).iter().any(|alarm| alarm.name == name)
 }
 
 /// Lets a plan start on any etcd version, and under the alarms `allowed`.
-pub(crate) fn allow(plan: &mut Plan, scene: &PlanningContext, allowed: &[&str]) {
-    let tolerated = membership::only_alarms(scene, |alarm| allowed.contains(&alarm.name.as_str()));
-    plan.checks.retain(|check| check.name != "version" && !(tolerated && check.name == alarms::NAME));
+pub(crate) fn relax_checks(plan: &mut Plan, context: &PlanningContext, allowed: &[&str]) {
+    let tolerated = membership::all_alarms_match(context, |alarm| allowed.contains(&alarm.name.as_str()));
+    plan.checks.retain(|check| check.name != "version" && !(tolerated && check.name == alarms::CHECK_NAME));
 }
 
 /// The voting members that are healthy, which serve the maintenance requests.
-pub(crate) fn serving(scene: &PlanningContext) -> ClusterTarget {
-    let others = scene.seats.iter().filter(|seat| !(membership::votes(seat) && seat.standing.healthy));
-    scene.target_without(&others.map(|seat| seat.listed.id).collect::<Vec<_>>())
+pub(crate) fn healthy_voters(context: &PlanningContext) -> ClusterTarget {
+    let others = context.members.iter().filter(|member| !(membership::is_voter(member) && member.state.healthy));
+    context.target_without(&others.map(|member| member.listed.id).collect::<Vec<_>>())
 }
 
 /// A step that makes `calls` once the members are healthy.
-pub(crate) fn step(scene: &PlanningContext, key: &str, title: &str, calls: Vec<SpaceCall>) -> Step {
-    let cluster = serving(scene);
+pub(crate) fn step(context: &PlanningContext, key: &str, title: &str, calls: Vec<SpaceCall>) -> Step {
+    let cluster = healthy_voters(context);
     let calls = calls.into_iter().map(|call| Effect::Space { cluster: cluster.clone(), call }.into());
-    let actions = std::iter::once(wait_healthy(scene)).chain(calls).collect();
-    Step::of(key, title, vec![Lane::at(cluster.place(), Part { actions, undo: Vec::new() })])
+    let actions = std::iter::once(wait_healthy(context)).chain(calls).collect();
+    Step::new(key, title, vec![Lane::new(cluster.location(), ReversibleActions { actions, undo: Vec::new() })])
 }
 
-fn wait_healthy(scene: &PlanningContext) -> Action {
-    let condition = Condition::MembersAgree { cluster: scene.target(), down: scene.down() };
+fn wait_healthy(context: &PlanningContext) -> Action {
+    let condition = Condition::MembersAgree { cluster: context.target(), down: context.down_names() };
     Effect::Wait { condition, deadline_seconds: HEALTHY_SECONDS }.into()
 }
 
 /// The last step, with a test write unless a NOSPACE alarm stays raised.
-pub(crate) fn verify_step(scene: &PlanningContext, down: &[String], token: &str) -> Step {
-    match has_alarm(scene, NOSPACE) {
-        true => membership::agreement_step(&scene.target(), down),
-        false => membership::verify_step(&scene.target(), down, &scene.learners(), token),
+pub(crate) fn verify_step(context: &PlanningContext, down: &[String], token: &str) -> Step {
+    match has_alarm(context, NOSPACE) {
+        true => membership::agreement_step(&context.target(), down),
+        false => membership::verify_step(&context.target(), down, &context.learner_names(), token),
     }
 }
 
 /// Adds the checks and steps that defragment `seats` in this order. `low_disk` is the verdict for too little free space.
-pub(crate) fn defragment(plan: &mut Plan, scene: &PlanningContext, seats: &[&Seat], disks: &Disks, low_disk: Verdict) {
+pub(crate) fn defragment(
+    plan: &mut Plan,
+    context: &PlanningContext,
+    members: &[&ClusterMember],
+    disks: &FreeDiskSpace,
+    low_disk: Verdict,
+) {
     // A full cluster accepts no writes anyway.
-    let full = has_alarm(scene, NOSPACE);
-    let outage = membership::restart_is_an_outage(scene, 0);
-    let target = scene.target();
-    for seat in seats {
-        let name = seat.name();
-        let member = target.members.iter().find(|member| member.name == name);
-        let (Some(member), Some(status), true) = (member, status(scene, seat), seat.standing.healthy) else {
+    let full = has_alarm(context, NOSPACE);
+    let outage = membership::restart_is_an_outage(context, 0);
+    let target = context.target();
+    for member in members {
+        let name = member.name();
+        let member_target = target.members.iter().find(|member_target| member_target.name == name);
+        let (Some(member_target), Some(status), true) = (member_target, status(context, member), member.state.healthy)
+        else {
             let (verdict, advice) = match full {
                 true => {
                     (Verdict::Warn, "The member is skipped. If the alarm returns when it is back, reclaim space again")
@@ -146,35 +154,51 @@ pub(crate) fn defragment(plan: &mut Plan, scene: &PlanningContext, seats: &[&Sea
             continue;
         };
         let (size, in_use) = (status.db_size.0, status.db_size_in_use.0);
-        let answer =
-            format!("{} on disk, {} in use ({}% free)", bytes(size), bytes(in_use), fragmentation(size, in_use));
-        plan.checks.push(Check::new("fragmentation", &name, Verdict::Pass, answer, ""));
-        plan.checks.push(disk_check(seat, disks, room_for_copy(in_use), low_disk));
-        if let Some(why) = scene.roster.judge(&Change::Restart(seat.listed.id)).refused.filter(|_| !full && !outage) {
+        let message = format!(
+            "{} on disk, {} in use ({}% free)",
+            format_bytes(size),
+            format_bytes(in_use),
+            fragmentation(size, in_use)
+        );
+        plan.checks.push(Check::new("fragmentation", &name, Verdict::Pass, message, ""));
+        plan.checks.push(disk_check(member, disks, space_for_copy(in_use), low_disk));
+        if let Some(reason) =
+            context.roster.evaluate(&MembershipChange::Restart(member.listed.id)).refused.filter(|_| !full && !outage)
+        {
             let advice = "Bring the other members back online first";
-            plan.checks.push(Check::new("quorum", &name, Verdict::Fail, why, advice));
+            plan.checks.push(Check::new("quorum", &name, Verdict::Fail, reason, advice));
         }
-        let measured = disks.get(&seat.listed.id).is_some_and(Result::is_ok);
-        plan.steps.push(defragment_step(scene, seat, member, measured, full || outage));
+        let measured = disks.get(&member.listed.id).is_some_and(Result::is_ok);
+        plan.steps.push(defragment_step(context, member, member_target, measured, full || outage));
         plan.expected_seconds += u32::try_from(1 + in_use / (50 << 20)).unwrap_or(0);
     }
     plan.notes.push("A member serves no requests while it is defragmented.".into());
     if outage && !full {
         plan.warnings
             .push("With fewer than three voting members, client requests can stall until it has finished.".into());
-        plan.confirm = Some(scene.record.name.clone());
+        plan.confirm = Some(context.record.name.clone());
     }
 }
 
-fn defragment_step(scene: &PlanningContext, seat: &Seat, member: &MemberTarget, measured: bool, outage: bool) -> Step {
-    let target = scene.target();
-    let data_dir = seat.record.as_ref().filter(|_| measured).map(|record| record.data_dir.clone());
-    let call = SpaceCall::Defragment { member: member.clone(), data_dir };
-    let mut actions = vec![wait_healthy(scene)];
-    actions.extend(membership::before_restart(&target, seat, outage));
-    actions.push(Effect::Space { cluster: serving(scene), call }.into());
-    let lane = Lane::at(target.place(), Part { actions, undo: Vec::new() });
-    let step = Step::of(format!("defragment_{}", member.name), format!("Defragment {}", member.name), vec![lane]);
+fn defragment_step(
+    context: &PlanningContext,
+    member: &ClusterMember,
+    member_target: &MemberTarget,
+    measured: bool,
+    outage: bool,
+) -> Step {
+    let target = context.target();
+    let data_dir = member.record.as_ref().filter(|_| measured).map(|record| record.data_dir.clone());
+    let call = SpaceCall::Defragment { member: member_target.clone(), data_dir };
+    let mut actions = vec![wait_healthy(context)];
+    actions.extend(membership::before_restart(&target, member, outage));
+    actions.push(Effect::Space { cluster: healthy_voters(context), call }.into());
+    let lane = Lane::new(target.location(), ReversibleActions { actions, undo: Vec::new() });
+    let step = Step::new(
+        format!("defragment_{}", member_target.name),
+        format!("Defragment {}", member_target.name),
+        vec![lane],
+    );
     Step { skippable: true, ..step }
 }
 
@@ -182,36 +206,36 @@ fn defragment_step(scene: &PlanningContext, seat: &Seat, member: &MemberTarget, 
 #[cfg(test)]
 pub(crate) mod sample {
     use super::*;
-    use quorate_domain::{fixtures::member_status, wide::Wide};
+    use quorate_domain::{fixtures::member_status, json_u64::JsonU64};
     use quorate_etcd::StatusReply;
 
     /// A cluster at revision 5000 with 100 MiB in use, whose members report `errors`.
-    pub(crate) fn scene(size: u8, down: &[u8], errors: &[&str]) -> PlanningContext {
-        let mut scene = membership::sample::scene(size, down);
+    pub(crate) fn context(size: u8, down: &[u8], errors: &[&str]) -> PlanningContext {
+        let mut context = membership::sample::context(size, down);
         let status = MemberStatus {
-            db_size: Wide(400 << 20),
-            db_size_in_use: Wide(100 << 20),
-            revision: Wide(5000),
+            db_size: JsonU64(400 << 20),
+            db_size_in_use: JsonU64(100 << 20),
+            revision: JsonU64(5000),
             errors: errors.iter().map(ToString::to_string).collect(),
             ..member_status()
         };
-        let seen = scene.seen.as_mut().expect("a quorum");
-        for seat in scene.seats.iter().filter(|seat| seat.standing.healthy) {
-            let member_id = seat.listed.id;
+        let observation = context.observation.as_mut().expect("a quorum");
+        for member in context.members.iter().filter(|member| member.state.healthy) {
+            let member_id = member.listed.id;
             let reply =
                 StatusReply { member_id, cluster_id: 7, is_learner: false, status: status.clone(), quota: None };
-            seen.answers.insert(member_id, reply);
+            observation.statuses.insert(member_id, reply);
         }
-        scene
+        context
     }
 
     /// Every member has `free` bytes.
-    pub(crate) fn disks(free: u64) -> Disks {
+    pub(crate) fn disks(free: u64) -> FreeDiskSpace {
         (1..=5).map(|id| (MemberId(id), Ok(free))).collect()
     }
 
     /// The keys of a plan's steps.
-    pub(crate) fn keys(plan: &Plan) -> Vec<&str> {
+    pub(crate) fn step_keys(plan: &Plan) -> Vec<&str> {
         plan.steps.iter().map(|step| step.key.as_str()).collect()
     }
 }

@@ -16,17 +16,17 @@ use crate::effect::{Action, Condition, Run};
 
 /// Actions and what takes them back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Part {
+pub struct ReversibleActions {
     /// In order.
     pub actions: Vec<Action>,
     /// In the order in which undo runs them.
     pub undo: Vec<Action>,
 }
 
-impl Part {
+impl ReversibleActions {
     /// This part, then `next`; undo goes the other way round.
     #[must_use]
-    pub fn then(mut self, next: Part) -> Part {
+    pub fn then(mut self, next: ReversibleActions) -> ReversibleActions {
         self.actions.extend(next.actions);
         let mut undo = next.undo;
         undo.append(&mut self.undo);
@@ -35,28 +35,28 @@ impl Part {
     }
 
     /// One command that needs no undo, and nothing once `condition` holds.
-    pub fn run_unless(run: Run, condition: Condition) -> Part {
-        Part { actions: vec![Action::from(run).unless(condition)], undo: Vec::new() }
+    pub fn run_unless(run: Run, condition: Condition) -> ReversibleActions {
+        ReversibleActions { actions: vec![Action::from(run).unless(condition)], undo: Vec::new() }
     }
 
     /// One command that needs no undo.
-    pub fn run(run: Run) -> Part {
-        Part { actions: vec![run.into()], undo: Vec::new() }
+    pub fn run(run: Run) -> ReversibleActions {
+        ReversibleActions { actions: vec![run.into()], undo: Vec::new() }
     }
 }
 
 /// A note on the host that `step` of the operation with this token began to change it, and the condition under which it
 /// never did: what a step found there and refused to touch is not its undo's to take away.
-pub fn begun(token: &str, step: &str) -> (Part, Condition) {
+pub fn start_marker(token: &str, step: &str) -> (ReversibleActions, Condition) {
     let dir = undo_dir(token);
-    let note = format!("{dir}/begun-{step}");
+    let marker = format!("{dir}/begun-{step}");
     // One command, because each costs a round trip.
     let script = "install -d -m 0700 \"$1\" && : >>\"$2\" && sync \"$2\"";
-    let part = Part {
-        actions: vec![Run::new(["/bin/sh", "-c", script, "sh", &dir, &note]).into()],
-        undo: vec![Run::new(["rm", "-f", &note]).into()],
+    let actions = ReversibleActions {
+        actions: vec![Run::new(["/bin/sh", "-c", script, "sh", &dir, &marker]).into()],
+        undo: vec![Run::new(["rm", "-f", &marker]).into()],
     };
-    (part, Condition::absent(&note))
+    (actions, Condition::absent(&marker))
 }
 
 /// Where the console keeps what it brings to a host and what it replaced there.
@@ -76,7 +76,7 @@ pub fn undo_dir(token: &str) -> String {
 }
 
 /// Where a restore with this token notes at which revision it began.
-pub fn restored_note(token: &str) -> String {
+pub fn restored_revision_path(token: &str) -> String {
     format!("{}/restored-at", undo_dir(token))
 }
 
@@ -85,22 +85,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_step_that_never_began_leaves_no_note_and_has_nothing_to_undo() {
-        let (part, never) = begun("tok", "write_files");
-        assert_eq!(never, Condition::absent("/var/lib/quorate-host/undo/tok/begun-write_files"));
-        let both = part.then(Part { actions: Vec::new(), undo: vec![Run::new(["undo"]).into()] });
+    fn start_marker_gates_the_rollback_and_is_removed_last() {
+        let (marker, not_started) = start_marker("tok", "write_files");
+        assert_eq!(not_started, Condition::absent("/var/lib/quorate-host/undo/tok/begun-write_files"));
+        let both = marker.then(ReversibleActions { actions: Vec::new(), undo: vec![Run::new(["undo"]).into()] });
         assert_eq!(both.undo.first(), Some(&Run::new(["undo"]).into()), "the note goes last");
         assert_eq!(both.undo.len(), 2);
     }
 
     #[test]
-    fn undo_runs_backwards() {
-        let part = |name: &str| Part {
+    fn rollback_runs_in_reverse_order() {
+        let actions = |name: &str| ReversibleActions {
             actions: vec![Run::new(["do", name]).into()],
             undo: vec![Run::new(["undo", name]).into()],
         };
-        let both = part("a").then(part("b"));
-        assert_eq!(both.actions, [part("a").actions, part("b").actions].concat());
-        assert_eq!(both.undo, [part("b").undo, part("a").undo].concat());
+        let both = actions("a").then(actions("b"));
+        assert_eq!(both.actions, [actions("a").actions, actions("b").actions].concat());
+        assert_eq!(both.undo, [actions("b").undo, actions("a").undo].concat());
     }
 }

@@ -7,7 +7,7 @@ pub(crate) use v2::{V2Data, v2_data};
 
 use crate::{context::Planner, membership::PlanningContext};
 use quorate_domain::{
-    patroni::{LOGIN_FIX, PatroniNode, PatroniScope, etcd_requires_login, listed},
+    patroni::{LOGIN_FIX, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login},
     plan::{Check, Verdict},
     version::Version,
 };
@@ -19,14 +19,14 @@ const PATRONI_VERSION: &str = "patroni_version";
 /// One check for each Patroni cluster. `path` has the releases that will run, without the current one.
 pub(crate) async fn patroni_checks(
     planner: &Planner,
-    scene: &PlanningContext,
+    context: &PlanningContext,
     path: &[Version],
     overridden: bool,
 ) -> Vec<Check> {
     // Another check reports a cluster that does not respond.
-    let Ok(seen) = &scene.seen else { return Vec::new() };
+    let Ok(observed) = &context.observation else { return Vec::new() };
     let read = async {
-        let client = planner.leader_client(&scene.target(), seen).await?;
+        let client = planner.leader_client(&context.target(), observed).await?;
         let clusters = client.patroni_clusters(planner.inventory.patroni_namespaces(), DEADLINE).await;
         // etcd 3.4 cannot report its authentication status.
         let authenticated = client.auth_enabled().await.unwrap_or(client.login_user().is_some());
@@ -34,39 +34,40 @@ pub(crate) async fn patroni_checks(
     };
     match read.await {
         Ok((clusters, authenticated)) => {
-            let strict = path.iter().copied().find(|etcd| authenticated && etcd_requires_login(*etcd));
-            let check = |(scope, nodes): (PatroniScope, Vec<PatroniNode>)| patroni_check(&scope, &nodes, strict);
-            clusters.into_iter().map(check).map(|check| unless_overridden(check, overridden)).collect()
+            let login_required_by = path.iter().copied().find(|etcd| authenticated && etcd_requires_login(*etcd));
+            let check =
+                |(scope, nodes): (PatroniScope, Vec<PatroniNode>)| patroni_check(&scope, &nodes, login_required_by);
+            clusters.into_iter().map(check).map(|check| apply_override(check, overridden)).collect()
         }
-        Err(why) => {
-            let answer = format!("cannot read Patroni's keys: {why}");
-            vec![Check::new(PATRONI_VERSION, "", Verdict::Warn, answer, format!("If you use Patroni: {LOGIN_FIX}"))]
+        Err(error) => {
+            let message = format!("cannot read Patroni's keys: {error}");
+            vec![Check::new(PATRONI_VERSION, "", Verdict::Warn, message, format!("If you use Patroni: {LOGIN_FIX}"))]
         }
     }
 }
 
 /// `strict` is the first release that will require a login for member lists and lease renewal.
-fn patroni_check(scope: &PatroniScope, nodes: &[PatroniNode], strict: Option<Version>) -> Check {
-    let old = listed(nodes.iter().filter(|node| node.skips_login()));
-    let all = if nodes.is_empty() { "no running nodes".to_owned() } else { listed(nodes) };
-    let (verdict, answer) = match strict {
-        Some(etcd) if !old.is_empty() => (
+fn patroni_check(scope: &PatroniScope, nodes: &[PatroniNode], login_required_by: Option<Version>) -> Check {
+    let outdated_nodes = describe_nodes(nodes.iter().filter(|node| node.skips_login()));
+    let all_nodes = if nodes.is_empty() { "no running nodes".to_owned() } else { describe_nodes(nodes) };
+    let (verdict, message) = match login_required_by {
+        Some(etcd) if !outdated_nodes.is_empty() => (
             Verdict::Fail,
-            format!("{old}: too old for authentication on etcd {etcd}. PostgreSQL would become read-only"),
+            format!("{outdated_nodes}: too old for authentication on etcd {etcd}. PostgreSQL would become read-only"),
         ),
         Some(etcd) if nodes.is_empty() || nodes.iter().any(|node| node.version.is_none()) => {
-            (Verdict::Warn, format!("{all}: cannot verify that Patroni supports authentication on etcd {etcd}"))
+            (Verdict::Warn, format!("{all_nodes}: cannot verify that Patroni supports authentication on etcd {etcd}"))
         }
-        _ => (Verdict::Pass, all),
+        _ => (Verdict::Pass, all_nodes),
     };
-    Check::new(PATRONI_VERSION, scope.name(), verdict, answer, LOGIN_FIX)
+    Check::new(PATRONI_VERSION, scope.name(), verdict, message, LOGIN_FIX)
 }
 
 /// An overridden failure remains in the plan as a warning.
-fn unless_overridden(check: Check, overridden: bool) -> Check {
+fn apply_override(check: Check, overridden: bool) -> Check {
     match (check.verdict, overridden) {
         (Verdict::Fail, true) => {
-            Check { verdict: Verdict::Warn, answer: format!("overridden: {}", check.answer), ..check }
+            Check { verdict: Verdict::Warn, message: format!("overridden: {}", check.message), ..check }
         }
         (Verdict::Fail, false) => {
             let advice =
@@ -82,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_old_node_with_authentication_stops_the_plan() {
+    fn only_old_patroni_with_authentication_fails_the_check() {
         let scope = PatroniScope {
             scope: "pg".into(),
             namespace: "/service/".into(),
@@ -95,14 +96,15 @@ mod tests {
         };
         let node = |name: &str, version: &str| PatroniNode { name: name.into(), version: version.parse().ok() };
         let nodes = [node("pg1", "3.0.2"), node("pg2", "4.1.5"), node("pg3", "")];
-        let strict = Some(Version::new(3, 5, 36));
-        let verdict = |nodes: &[PatroniNode], strict| patroni_check(&scope, nodes, strict).verdict;
-        assert_eq!([verdict(&nodes, None), verdict(&nodes[1..2], strict)], [Verdict::Pass; 2]);
-        assert_eq!([verdict(&nodes[1..], strict), verdict(&[], strict)], [Verdict::Warn; 2]);
+        let login_required_by = Some(Version::new(3, 5, 36));
+        let verdict =
+            |nodes: &[PatroniNode], login_required_by| patroni_check(&scope, nodes, login_required_by).verdict;
+        assert_eq!([verdict(&nodes, None), verdict(&nodes[1..2], login_required_by)], [Verdict::Pass; 2]);
+        assert_eq!([verdict(&nodes[1..], login_required_by), verdict(&[], login_required_by)], [Verdict::Warn; 2]);
 
-        let failed = unless_overridden(patroni_check(&scope, &nodes, strict), false);
+        let failed = apply_override(patroni_check(&scope, &nodes, login_required_by), false);
         assert_eq!(failed.verdict, Verdict::Fail);
-        assert!(failed.answer.starts_with("pg1 (Patroni 3.0.2): too old") && failed.advice.contains("4.1.1"));
-        assert_eq!(unless_overridden(failed, true).verdict, Verdict::Warn);
+        assert!(failed.message.starts_with("pg1 (Patroni 3.0.2): too old") && failed.advice.contains("4.1.1"));
+        assert_eq!(apply_override(failed, true).verdict, Verdict::Warn);
     }
 }

@@ -2,6 +2,7 @@
 //! chosen moment. Invariant: without a running lab these tests fail and say so; `make test-unit` leaves them out by their module.
 
 mod lab {
+    mod fixture;
     mod inventory;
     mod rescue;
     mod restore;
@@ -9,5 +10,4 @@ mod lab {
     mod soak;
     mod soak_config;
     mod undo;
-    mod world;
 }

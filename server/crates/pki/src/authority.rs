@@ -3,7 +3,7 @@
 use crate::{
     KeyPair, ORGANIZATION, PkiError,
     certificate::{check_both_usages, parse, to_pem, verify_as_server},
-    pair::{Loaded, load},
+    pair::{LoadedKeyPair, load},
 };
 use quorate_domain::Timestamp;
 use rcgen::{
@@ -23,7 +23,7 @@ const CLOCK_SKEW: Duration = Duration::hours(1);
 const ISSUER_FIELD: usize = 3;
 
 /// A CA that is valid now.
-pub struct Authority(Loaded);
+pub struct Authority(LoadedKeyPair);
 
 impl Authority {
     /// Generates a root CA with a P-256 key.
@@ -34,8 +34,8 @@ impl Authority {
         let mut params = new_params("etcd CA", common_name, &[], now, CA_LIFETIME)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = rcgen::KeyPair::generate().map_err(failed)?;
-        Self::import(&params.self_signed(&key).map_err(failed)?.pem(), &key.serialize_pem(), now)
+        let key = rcgen::KeyPair::generate().map_err(creation_error)?;
+        Self::import(&params.self_signed(&key).map_err(creation_error)?.pem(), &key.serialize_pem(), now)
     }
 
     /// Validates a root CA, or an intermediate CA with its chain in any order.
@@ -46,7 +46,7 @@ impl Authority {
         let loaded = load(certificate, key, now)?;
         for der in &loaded.chain {
             let ca = parse(der)?;
-            let refuse = |why: &str| Err(PkiError::certificate(format!("\"{}\" {why}", ca.subject())));
+            let refuse = |reason: &str| Err(PkiError::certificate(format!("\"{}\" {reason}", ca.subject())));
             if !ca.is_ca() {
                 return refuse("is not a CA certificate: it lacks basicConstraints=CA:TRUE");
             }
@@ -104,8 +104,8 @@ impl Authority {
         issuer.key_identifier_method = KeyIdMethod::PreSpecified(key_id.unwrap_or_default());
 
         let (signer, algorithm) = self.signer()?;
-        let key = rcgen::KeyPair::generate().map_err(failed)?;
-        let draft = params.signed_by(&key, &Issuer::new(issuer, Unsigned(algorithm))).map_err(failed)?;
+        let key = rcgen::KeyPair::generate().map_err(creation_error)?;
+        let draft = params.signed_by(&key, &Issuer::new(issuer, Unsigned(algorithm))).map_err(creation_error)?;
         let leaf = sign(draft.der(), cas[0].subject().as_raw(), signer.as_ref())?;
 
         let intermediates = cas.iter().zip(&self.0.chain).filter(|(ca, _)| ca.subject() != ca.issuer());
@@ -133,8 +133,8 @@ fn new_params(
     now: Timestamp,
     lifetime: Duration,
 ) -> Result<CertificateParams, PkiError> {
-    let now = OffsetDateTime::from_unix_timestamp(now.0 / 1000).map_err(failed)?;
-    let mut params = CertificateParams::new(names).map_err(failed)?;
+    let now = OffsetDateTime::from_unix_timestamp(now.0 / 1000).map_err(creation_error)?;
+    let mut params = CertificateParams::new(names).map_err(creation_error)?;
     (params.not_before, params.not_after) = (now - CLOCK_SKEW, now + lifetime);
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, ORGANIZATION);
@@ -149,7 +149,7 @@ fn new_params(
 /// a name that repeats an attribute, such as `DC=example, DC=com`.
 fn sign(draft: &[u8], issuer: &[u8], signer: &dyn Signer) -> Result<CertificateDer<'static>, PkiError> {
     let split = |der: &[u8]| {
-        yasna::parse_der(der, |reader| reader.collect_sequence_of(|field| field.read_der())).map_err(failed)
+        yasna::parse_der(der, |reader| reader.collect_sequence_of(|field| field.read_der())).map_err(creation_error)
     };
     let join = |fields: &[Vec<u8>]| {
         yasna::construct_der(|writer| {
@@ -160,7 +160,7 @@ fn sign(draft: &[u8], issuer: &[u8], signer: &dyn Signer) -> Result<CertificateD
     let mut fields = split(&certificate[0])?;
     fields[ISSUER_FIELD] = issuer.to_vec();
     certificate[0] = join(&fields);
-    let signature = signer.sign(&certificate[0]).map_err(failed)?;
+    let signature = signer.sign(&certificate[0]).map_err(creation_error)?;
     certificate[2] = yasna::construct_der(|writer| writer.write_bitvec_bytes(&signature, signature.len() * 8));
     Ok(join(&certificate).into())
 }
@@ -184,6 +184,6 @@ impl rcgen::SigningKey for Unsigned {
     }
 }
 
-fn failed(error: impl Display) -> PkiError {
+fn creation_error(error: impl Display) -> PkiError {
     PkiError::certificate(format!("cannot create a certificate: {error}"))
 }

@@ -15,7 +15,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 /// The certificates in `pem`, at least one. Other blocks are ignored.
 pub(crate) fn decode(pem: &str) -> Result<Vec<CertificateDer<'static>>, PkiError> {
     match CertificateDer::pem_slice_iter(pem.trim().as_bytes()).collect::<Result<Vec<_>, _>>() {
-        Ok(found) if !found.is_empty() => Ok(found),
+        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
         _ => Err(PkiError::certificate("expected a PEM certificate, starting with -----BEGIN CERTIFICATE-----")),
     }
 }
@@ -58,14 +58,15 @@ fn describe(der: &[u8]) -> Result<CertificateInfo, PkiError> {
     let parsed = parse(der)?;
     let (subject, validity) = (parsed.subject(), parsed.validity());
     let alternatives = parsed.subject_alternative_name().ok().flatten();
-    let names = alternatives.iter().flat_map(|found| &found.value.general_names).filter_map(|name| match name {
-        GeneralName::DNSName(name) => Some((*name).to_owned()),
-        GeneralName::IPAddress(bytes) => {
-            let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-            v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok().map(|address| address.to_string())
-        }
-        _ => None,
-    });
+    let names =
+        alternatives.iter().flat_map(|extension| &extension.value.general_names).filter_map(|name| match name {
+            GeneralName::DNSName(name) => Some((*name).to_owned()),
+            GeneralName::IPAddress(bytes) => {
+                let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+                v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok().map(|address| address.to_string())
+            }
+            _ => None,
+        });
     Ok(CertificateInfo {
         subject: subject.to_string(),
         common_name: subject.iter_common_name().find_map(|name| name.as_str().ok()).unwrap_or_default().to_owned(),
@@ -83,7 +84,8 @@ fn describe(der: &[u8]) -> Result<CertificateInfo, PkiError> {
 pub fn covers(certificate: &CertificateInfo, name: &str) -> bool {
     let name = name.parse::<IpAddr>().map_or_else(|_| name.to_owned(), |address| address.to_string());
     let wildcard = name.split_once('.').map(|(_, domain)| format!("*.{domain}"));
-    let matches = |own: &String| wildcard.iter().chain([&name]).any(|wanted| own.eq_ignore_ascii_case(wanted));
+    let matches =
+        |alt_name: &String| wildcard.iter().chain([&name]).any(|candidate| alt_name.eq_ignore_ascii_case(candidate));
     certificate.names.iter().any(matches)
 }
 
@@ -93,12 +95,12 @@ pub fn covers(certificate: &CertificateInfo, name: &str) -> bool {
 /// Names the first certificate that is not, with the date.
 pub fn check_dates(pem: &str, now: Timestamp) -> Result<(), PkiError> {
     let Some(invalid) = inspect_each(pem).into_iter().find(|info| !info.is_valid_at(now)) else { return Ok(()) };
-    let why = if now > invalid.not_after {
+    let reason = if now > invalid.not_after {
         format!("expired at {}", invalid.not_after.to_utc_text())
     } else {
         format!("is not valid before {}", invalid.not_before.to_utc_text())
     };
-    Err(PkiError::certificate(format!("\"{}\" {why}", invalid.subject)))
+    Err(PkiError::certificate(format!("\"{}\" {reason}", invalid.subject)))
 }
 
 pub(crate) fn is_signed_by(certificate: &X509Certificate<'_>, ca: &X509Certificate<'_>) -> bool {

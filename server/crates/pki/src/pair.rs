@@ -25,7 +25,7 @@ pub struct KeyPair {
 }
 
 /// A pair that is valid now, with its chain ordered from the key's certificate to the root.
-pub(crate) struct Loaded {
+pub(crate) struct LoadedKeyPair {
     pub pair: KeyPair,
     pub chain: Vec<CertificateDer<'static>>,
     pub key: Arc<dyn SigningKey>,
@@ -37,9 +37,9 @@ impl KeyPair {
     /// # Errors
     /// The key does not match, or the chain, the key usage or the dates are unsuitable.
     pub fn of_member(certificate: &str, key: &str, trust: Option<&str>, now: Timestamp) -> Result<Self, PkiError> {
-        let Loaded { pair, chain, .. } = load(certificate, key, now)?;
+        let LoadedKeyPair { pair, chain, .. } = load(certificate, key, now)?;
         let leaf = parse(&chain[0])?;
-        let refuse = |why: &str| Err(PkiError::certificate(format!("\"{}\" {why}", leaf.subject())));
+        let refuse = |reason: &str| Err(PkiError::certificate(format!("\"{}\" {reason}", leaf.subject())));
         if leaf.version() != X509Version::V3 || !matches!(leaf.subject_alternative_name(), Ok(Some(_))) {
             return refuse(
                 "has no subject alternative names. Reissue it with the member's addresses in subjectAltName",
@@ -62,13 +62,13 @@ impl KeyPair {
     }
 }
 
-pub(crate) fn load(certificate: &str, key: &str, now: Timestamp) -> Result<Loaded, PkiError> {
+pub(crate) fn load(certificate: &str, key: &str, now: Timestamp) -> Result<LoadedKeyPair, PkiError> {
     let certificates = decode(certificate)?;
     let (pem, key) = load_key(key)?;
-    let chain = order(certificates, key.public_key().as_deref())?;
+    let chain = order_chain(certificates, key.public_key().as_deref())?;
     let pair = KeyPair { certificate: to_pem(&chain), key: pem };
     check_dates(&pair.certificate, now)?;
-    Ok(Loaded { pair, chain, key })
+    Ok(LoadedKeyPair { pair, chain, key })
 }
 
 fn load_key(pem: &str) -> Result<(SecretString, Arc<dyn SigningKey>), PkiError> {
@@ -90,24 +90,25 @@ fn load_key(pem: &str) -> Result<(SecretString, Arc<dyn SigningKey>), PkiError> 
 }
 
 /// Starts with the certificate for `public_key` and follows the signatures. Every certificate must be on that path.
-fn order(
-    mut rest: Vec<CertificateDer<'static>>,
+fn order_chain(
+    mut remaining: Vec<CertificateDer<'static>>,
     public_key: Option<&[u8]>,
 ) -> Result<Vec<CertificateDer<'static>>, PkiError> {
-    rest.iter().try_for_each(|der| parse(der).map(drop))?;
-    let own = rest.iter().find(|der| parse(der).is_ok_and(|parsed| Some(parsed.public_key().raw) == public_key));
-    let mut link = own.ok_or_else(|| PkiError::key("the private key does not match the certificate"))?.clone();
+    remaining.iter().try_for_each(|der| parse(der).map(drop))?;
+    let leaf = remaining.iter().find(|der| parse(der).is_ok_and(|parsed| Some(parsed.public_key().raw) == public_key));
+    let mut link = leaf.ok_or_else(|| PkiError::key("the private key does not match the certificate"))?.clone();
     let mut chain = Vec::new();
     loop {
-        rest.retain(|der| *der != link);
+        remaining.retain(|der| *der != link);
         chain.push(link.clone());
-        let Some(stray) = rest.first() else { return Ok(chain) };
+        let Some(unlinked) = remaining.first() else { return Ok(chain) };
         let parent = {
             let child = parse(&link)?;
-            let parent = rest.iter().find(|der| parse(der).is_ok_and(|ca| is_signed_by(&child, &ca)));
-            let (stray, child) = (parse(stray)?.subject().to_string(), child.subject());
-            parent
-                .ok_or_else(|| PkiError::certificate(format!("broken chain: \"{stray}\" did not sign \"{child}\"")))?
+            let parent = remaining.iter().find(|der| parse(der).is_ok_and(|ca| is_signed_by(&child, &ca)));
+            let (unlinked, child) = (parse(unlinked)?.subject().to_string(), child.subject());
+            parent.ok_or_else(|| {
+                PkiError::certificate(format!("broken chain: \"{unlinked}\" did not sign \"{child}\""))
+            })?
         };
         link = parent.clone();
     }

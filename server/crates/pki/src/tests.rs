@@ -10,9 +10,9 @@ const P256: &str = "ecparam -genkey -name prime256v1";
 const CA: &str = "-addext basicConstraints=critical,CA:TRUE -addext keyUsage=keyCertSign";
 const MEMBER: &str = "-addext basicConstraints=CA:FALSE -addext subjectAltName=IP:10.0.0.1,DNS:*.example.com";
 
-struct Files(tempfile::TempDir);
+struct OpensslDir(tempfile::TempDir);
 
-impl Files {
+impl OpensslDir {
     fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
@@ -40,8 +40,8 @@ impl Files {
         (certificate, key)
     }
 
-    fn signed(&self, name: &str, by: &str, options: &str) -> (String, String) {
-        self.create(name, P256, &format!("-CA {by}.pem -CAkey {by}.key {options}"))
+    fn signed(&self, name: &str, issuer: &str, options: &str) -> (String, String) {
+        self.create(name, P256, &format!("-CA {issuer}.pem -CAkey {issuer}.key {options}"))
     }
 
     fn verify(&self, root: &str, pair: &KeyPair, options: &str) {
@@ -51,17 +51,17 @@ impl Files {
 }
 
 /// A minute after OpenSSL created `pem`.
-fn soon(pem: &str) -> Timestamp {
+fn shortly_after_creation(pem: &str) -> Timestamp {
     inspect(pem).unwrap().not_before.plus_millis(60_000)
 }
 
-fn refusal(certificate: &str, key: &str, now: Timestamp) -> PkiError {
+fn import_error(certificate: &str, key: &str, now: Timestamp) -> PkiError {
     Authority::import(certificate, key, now).err().expect("refused")
 }
 
 #[test]
 fn every_common_key_format_issues_certificates_that_openssl_accepts() {
-    let files = Files::new();
+    let files = OpensslDir::new();
     for (generate, label) in [
         ("genrsa -traditional 2048", "BEGIN RSA PRIVATE"),
         ("genrsa 2048", "BEGIN PRIVATE"),
@@ -72,7 +72,7 @@ fn every_common_key_format_issues_certificates_that_openssl_accepts() {
     ] {
         let (certificate, key) = files.create("ca", generate, CA);
         assert!(key.contains(label), "{generate}");
-        let now = soon(&certificate);
+        let now = shortly_after_creation(&certificate);
         let stored = Authority::import(&certificate.replace('\n', "\r\n"), &key, now).unwrap().pair().clone();
         let ca = Authority::import(&stored.certificate, stored.key.expose_secret(), now).unwrap();
         let member = ca.issue_member("m1", &["db1".into(), "10.0.0.1".into(), "fd00::1".into()], now).unwrap();
@@ -87,28 +87,31 @@ fn every_common_key_format_issues_certificates_that_openssl_accepts() {
 }
 
 #[test]
-fn an_intermediate_is_accepted_in_any_order_and_travels_with_its_certificates() {
-    let files = Files::new();
+fn intermediate_ca_is_accepted_in_any_order_and_included_in_chains() {
+    let files = OpensslDir::new();
     let (root, _) = files.create("root", P256, CA);
     let (other, _) = files.create("other", P256, CA);
-    let (middle, key) = files.signed("middle", "root", CA);
-    let now = soon(&middle);
-    let ca = Authority::import(&format!("{root}{middle}{root}"), &key, now).unwrap();
-    assert_eq!(ca.pair().certificate, format!("{middle}{root}"));
+    let (intermediate, key) = files.signed("middle", "root", CA);
+    let now = shortly_after_creation(&intermediate);
+    let ca = Authority::import(&format!("{root}{intermediate}{root}"), &key, now).unwrap();
+    assert_eq!(ca.pair().certificate, format!("{intermediate}{root}"));
     let member = ca.issue_member("m1", &["db1".into()], now).unwrap();
-    assert!(member.certificate.ends_with(&middle));
+    assert!(member.certificate.ends_with(&intermediate));
     files.verify("root", &member, "");
-    assert!(trusts(&root, &member.certificate, now) && trusts(&middle, &ca.pair().certificate, now));
-    assert!(!trusts(&other, &format!("{middle}{other}"), now), "an unrelated certificate is not part of the chain");
-    assert!(!trusts(&root, &middle, now.plus_millis(31 * DAY)));
-    assert!(refusal(&format!("{middle}{other}"), &key, now).message.starts_with("broken chain"));
+    assert!(trusts(&root, &member.certificate, now) && trusts(&intermediate, &ca.pair().certificate, now));
+    assert!(
+        !trusts(&other, &format!("{intermediate}{other}"), now),
+        "an unrelated certificate is not part of the chain"
+    );
+    assert!(!trusts(&root, &intermediate, now.plus_millis(31 * DAY)));
+    assert!(import_error(&format!("{intermediate}{other}"), &key, now).message.starts_with("broken chain"));
 }
 
 #[test]
 fn an_unsuitable_ca_is_refused_with_the_reason() {
-    let files = Files::new();
+    let files = OpensslDir::new();
     let (certificate, key) = files.create("ca", P256, CA);
-    let now = soon(&certificate);
+    let now = shortly_after_creation(&certificate);
     let encrypted = files.openssl("pkey -in ca.key -aes128 -passout pass:example");
     for (key, reason) in [
         (files.openssl(P256), "does not match"),
@@ -116,28 +119,28 @@ fn an_unsuitable_ca_is_refused_with_the_reason() {
         (files.openssl("genrsa 1024"), "unsupported"),
         (certificate.clone(), "expected a PEM private key"),
     ] {
-        let error = refusal(&certificate, &key, now);
+        let error = import_error(&certificate, &key, now);
         assert!(error.field == "key" && error.message.contains(reason), "{error}");
     }
-    assert!(refusal(&key, &key, now).message.contains("expected a PEM certificate"));
-    assert!(refusal(&certificate, &key, now.plus_millis(31 * DAY)).message.contains("expired at"));
-    assert!(refusal(&certificate, &key, now.plus_millis(-DAY)).message.contains("not valid before"));
+    assert!(import_error(&key, &key, now).message.contains("expected a PEM certificate"));
+    assert!(import_error(&certificate, &key, now.plus_millis(31 * DAY)).message.contains("expired at"));
+    assert!(import_error(&certificate, &key, now.plus_millis(-DAY)).message.contains("not valid before"));
     for (options, reason) in [
         (MEMBER, "CA:TRUE"),
         ("-addext basicConstraints=CA:TRUE -addext keyUsage=digitalSignature", "keyCertSign"),
         ("-addext basicConstraints=CA:TRUE -addext extendedKeyUsage=serverAuth", "clientAuth"),
     ] {
         let (certificate, key) = files.create("bad", P256, options);
-        assert!(refusal(&certificate, &key, now).message.contains(reason), "{options}");
+        assert!(import_error(&certificate, &key, now).message.contains(reason), "{options}");
     }
 }
 
 #[test]
 fn name_constraints_are_enforced_when_issuing() {
-    let files = Files::new();
+    let files = OpensslDir::new();
     let options = format!("{CA} -addext nameConstraints=permitted;DNS:example.com,permitted;IP:10.0.0.0/255.0.0.0");
     let (certificate, key) = files.create("ca", P256, &options);
-    let now = soon(&certificate);
+    let now = shortly_after_creation(&certificate);
     let ca = Authority::import(&certificate, &key, now).unwrap();
     assert!(ca.issue_member("m1", &["db1.example.com".into()], now).is_ok());
     assert!(ca.issue_member("m1", &["db1.example.org".into()], now).is_err());
@@ -146,15 +149,15 @@ fn name_constraints_are_enforced_when_issuing() {
 
 #[test]
 fn a_member_certificate_needs_a_trusted_chain_names_and_both_usages() {
-    let files = Files::new();
+    let files = OpensslDir::new();
     let (root, _) = files.create("root", P256, CA);
-    let (middle, _) = files.signed("middle", "root", CA);
-    let now = soon(&middle);
+    let (intermediate, _) = files.signed("middle", "root", CA);
+    let now = shortly_after_creation(&intermediate);
     let check = |options: &str, chain: &str| {
         let (certificate, key) = files.signed("m1", "middle", options);
         KeyPair::of_member(&format!("{certificate}{chain}"), &key, Some(&root), now)
     };
-    let info = inspect(&check(MEMBER, &middle).unwrap().certificate).unwrap();
+    let info = inspect(&check(MEMBER, &intermediate).unwrap().certificate).unwrap();
     let covered = ["10.0.0.1", "DB1.example.com", "10.0.0.2", "a.b.example.com"].map(|name| covers(&info, name));
     assert_eq!(covered, [true, true, false, false]);
     assert!(check(MEMBER, "").unwrap_err().message.contains("does not chain"));
@@ -164,12 +167,12 @@ fn a_member_certificate_needs_a_trusted_chain_names_and_both_usages() {
         (format!("{MEMBER} -addext extendedKeyUsage=serverAuth"), "clientAuth"),
         (format!("{MEMBER} -addext keyUsage=keyEncipherment"), "digitalSignature"),
     ] {
-        assert!(check(&options, &middle).unwrap_err().message.contains(reason), "{options}");
+        assert!(check(&options, &intermediate).unwrap_err().message.contains(reason), "{options}");
     }
 }
 
 #[test]
-fn a_generated_ca_lasts_ten_years_and_its_certificates_one() {
+fn generated_ca_lasts_ten_years_and_leaf_certificates_one_year() {
     let now = Timestamp(1_800_000_000_000);
     let ca = Authority::generate("demo", now).unwrap();
     assert_eq!(inspect(&ca.pair().certificate).unwrap().not_after, now.plus_millis(3653 * DAY));
@@ -177,7 +180,7 @@ fn a_generated_ca_lasts_ten_years_and_its_certificates_one() {
         ["", "alice"].map(|user| inspect(&ca.issue_client("app", user, now).unwrap().certificate).unwrap());
     assert_eq!((anonymous.subject.as_str(), named.common_name.as_str()), ("O=Quorate, OU=app", "alice"));
     assert!(named.not_before < now && named.not_after == now.plus_millis(365 * DAY));
-    let files = Files::new();
+    let files = OpensslDir::new();
     files.write("ca.pem", &ca.pair().certificate);
     files.verify("ca", &ca.issue_member("m1", &["db1".into()], now).unwrap(), "-attime 1800000000");
 }

@@ -2,7 +2,7 @@
 //! else; its socket is 0600 in a 0700 directory; ssh gets no private key in any other way. Which of the keys one host is
 //! shown stands in that host's configuration.
 
-use crate::{error::RemoteError, key::ConsoleKey, listening::next_connection};
+use crate::{accept::next_connection, error::RemoteError, key::ConsoleKey};
 use ssh_agent_lib::{
     agent::{self, ListeningSocket, Session, listen},
     async_trait,
@@ -69,8 +69,8 @@ impl Session for KeyAgent {
     }
 
     async fn sign(&mut self, request: SignRequest) -> Result<Signature, AgentError> {
-        let wanted = request.credential.key_data();
-        match self.0.all().into_iter().find(|key| key.0.public_key().key_data() == wanted) {
+        let requested = request.credential.key_data();
+        match self.0.all().into_iter().find(|key| key.0.public_key().key_data() == requested) {
             Some(key) => signature_of(&*key.0, &request.data),
             None => Err(AgentError::IO(io::Error::other("key not found in this agent"))),
         }
@@ -87,10 +87,10 @@ impl Session for KeyAgent {
 
 /// The agent's socket: `listen` ends with the first connection that a socket refuses, and no host is entered without an agent.
 #[derive(Debug)]
-struct Lasting(UnixListener);
+struct RetryingListener(UnixListener);
 
 #[async_trait]
-impl ListeningSocket for Lasting {
+impl ListeningSocket for RetryingListener {
     type Stream = UnixStream;
 
     async fn accept(&mut self) -> io::Result<Self::Stream> {
@@ -99,9 +99,9 @@ impl ListeningSocket for Lasting {
 }
 
 /// Gives each connection a session of its own.
-struct Each<S>(S);
+struct SessionPerConnection<S>(S);
 
-impl<S: Session + Clone> agent::Agent<Lasting> for Each<S> {
+impl<S: Session + Clone> agent::Agent<RetryingListener> for SessionPerConnection<S> {
     fn new_session(&mut self, _socket: &UnixStream) -> impl Session {
         self.0.clone()
     }
@@ -121,15 +121,15 @@ impl Agent {
 
     /// Lets `session` answer whoever connects to `socket`.
     pub(crate) fn serve(socket: &Path, session: impl Session + Clone) -> Result<Self, RemoteError> {
-        let what = || RemoteError::local(format!("cannot open the agent's socket {}", socket.display()));
+        let socket_error = || RemoteError::local(format!("cannot open the agent's socket {}", socket.display()));
         match fs::remove_file(socket) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(what()(error)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(socket_error()(error)),
             _ => {}
         }
-        let listener = UnixListener::bind(socket).map_err(what())?;
-        fs::set_permissions(socket, fs::Permissions::from_mode(0o600)).map_err(what())?;
+        let listener = UnixListener::bind(socket).map_err(socket_error())?;
+        fs::set_permissions(socket, fs::Permissions::from_mode(0o600)).map_err(socket_error())?;
         Ok(Self(tokio::spawn(async move {
-            if let Err(error) = listen(Lasting(listener), Each(session)).await {
+            if let Err(error) = listen(RetryingListener(listener), SessionPerConnection(session)).await {
                 tracing::error!(%error, "the SSH agent stopped");
             }
         })))

@@ -11,7 +11,7 @@ use std::{
 use tokio::{io::AsyncWriteExt, net::unix::pipe, process};
 
 /// A pipe takes so much without a reader, and no password is as long.
-const LONGEST: usize = 1024;
+const MAX_SECRET_BYTES: usize = 1024;
 
 /// An answer that lies ready as long as this is held.
 pub(crate) struct Askpass {
@@ -20,9 +20,9 @@ pub(crate) struct Askpass {
 }
 
 /// Whether `secret` can be one line of an answer.
-pub(crate) fn is_line(secret: &SecretString) -> bool {
+pub(crate) fn is_single_line(secret: &SecretString) -> bool {
     let text = secret.expose_secret();
-    text.len() <= LONGEST && !text.contains(['\n', '\r', '\0'])
+    text.len() <= MAX_SECRET_BYTES && !text.contains(['\n', '\r', '\0'])
 }
 
 impl Askpass {
@@ -31,19 +31,20 @@ impl Askpass {
     /// # Errors
     /// `Local`; `Invalid` for a directory with a path that shells read.
     pub async fn offer(directory: &Path, secret: &SecretString) -> Result<Self, RemoteError> {
-        let local = || RemoteError::local("cannot pass the password to ssh");
-        let (word, program) = (directory.join("word"), directory.join("askpass"));
-        let at = ssh_config::path(directory)?;
-        let script = format!("#!/bin/sh\nmkdir {at}/asked 2>/dev/null || exit 1\nexec head -n 1 {at}/word\n");
+        let local_error = || RemoteError::local("cannot pass the password to ssh");
+        let (fifo, program) = (directory.join("word"), directory.join("askpass"));
+        let dir = ssh_config::checked_path(directory)?;
+        let script = format!("#!/bin/sh\nmkdir {dir}/asked 2>/dev/null || exit 1\nexec head -n 1 {dir}/word\n");
         write_private(&program, &script)?;
-        fs::set_permissions(&program, fs::Permissions::from_mode(0o700)).map_err(local())?;
-        let made = process::Command::new("mkfifo").args(["-m", "600"]).arg(&word).status().await.map_err(local())?;
-        if !made.success() {
-            return Err(local()(std::io::Error::other("mkfifo failed")));
+        fs::set_permissions(&program, fs::Permissions::from_mode(0o700)).map_err(local_error())?;
+        let status =
+            process::Command::new("mkfifo").args(["-m", "600"]).arg(&fifo).status().await.map_err(local_error())?;
+        if !status.success() {
+            return Err(local_error()(std::io::Error::other("mkfifo failed")));
         }
         // Open for both, so that it neither waits for a reader nor loses what was written before there is one.
-        let mut pipe = pipe::OpenOptions::new().read_write(true).open_sender(&word).map_err(local())?;
-        pipe.write_all(&password_line(secret)).await.map_err(local())?;
+        let mut pipe = pipe::OpenOptions::new().read_write(true).open_sender(&fifo).map_err(local_error())?;
+        pipe.write_all(&password_line(secret)).await.map_err(local_error())?;
         Ok(Self { directory: directory.to_owned(), _pipe: pipe })
     }
 
@@ -59,7 +60,7 @@ impl Askpass {
     }
 
     /// Whether anybody asked.
-    pub fn asked(&self) -> bool {
+    pub fn was_prompted(&self) -> bool {
         self.directory.join("asked").exists()
     }
 }
@@ -75,24 +76,25 @@ mod tests {
         let key = dir.path().join("key");
         let generate = ["-q", "-t", "ed25519", "-a", "1", "-N", "passphrase", "-f"];
         assert!(Command::new("ssh-keygen").args(generate).arg(&key).status().expect("ssh-keygen").success());
-        let held = Askpass::offer(dir.path(), &SecretString::from("passphrase")).await.expect("offered");
+        let askpass = Askpass::offer(dir.path(), &SecretString::from("passphrase")).await.expect("offered");
         // Without the variable, a current OpenSSH decides as versions before 8.4 do.
-        let mut decrypt = held.command("ssh-keygen");
+        let mut decrypt = askpass.command("ssh-keygen");
         decrypt.env_remove("SSH_ASKPASS_REQUIRE").args(["-y", "-f"]).arg(&key).stdin(std::process::Stdio::null());
         let output = decrypt.output().await.expect("ssh-keygen");
         assert!(output.stdout.starts_with(b"ssh-ed25519 "), "{output:?}");
     }
 
     #[tokio::test]
-    async fn a_password_is_given_once_and_lies_in_no_file() {
+    async fn password_is_provided_once_and_stored_in_no_file() {
         let dir = tempfile::Builder::new().prefix("q").tempdir_in("/tmp").expect("a directory");
-        let held = Askpass::offer(dir.path(), &SecretString::from("it's $(secret)")).await.expect("offered");
-        assert!(!held.asked());
-        let ask = || Command::new(dir.path().join("askpass")).arg("ops@10.0.0.1's password: ").output().expect("asked");
-        assert_eq!(ask().stdout, b"it's $(secret)\n");
-        assert!(held.asked() && !ask().status.success(), "a second question gets no answer");
+        let askpass = Askpass::offer(dir.path(), &SecretString::from("it's $(secret)")).await.expect("offered");
+        assert!(!askpass.was_prompted());
+        let prompt =
+            || Command::new(dir.path().join("askpass")).arg("ops@10.0.0.1's password: ").output().expect("asked");
+        assert_eq!(prompt().stdout, b"it's $(secret)\n");
+        assert!(askpass.was_prompted() && !prompt().status.success(), "a second question gets no answer");
         let script = fs::read_to_string(dir.path().join("askpass")).expect("script");
         assert!(!script.contains("secret"));
-        assert!(is_line(&SecretString::from("hush hush")) && !is_line(&SecretString::from("a\nb")));
+        assert!(is_single_line(&SecretString::from("hush hush")) && !is_single_line(&SecretString::from("a\nb")));
     }
 }

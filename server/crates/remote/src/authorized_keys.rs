@@ -13,13 +13,13 @@ use crate::{
     pool::HostPool,
     target::{Login, Target},
 };
-use quorate_domain::host::KeyPlaced;
+use quorate_domain::host::KeyInstallResult;
 use std::slice;
 
 /// What both scripts begin with. `alone` waits until no other run writes `$file`, on whichever host: a link beside it names the run that
 /// does, and is made in one step, on NFS too. None takes 15 s; one that seems to has died, and its link is taken over. Where nothing can
 /// be put beside the file nobody can replace it either, and it is written without.
-macro_rules! opening {
+macro_rules! script_prelude {
     () => {
         r#"set -eu
 umask 077
@@ -56,8 +56,8 @@ alone() {
 
 /// $1 the whole line, $2 its algorithm and key, the others the same of keys whose line's options it takes over. Tells in its last
 /// line what it did.
-pub(crate) const PLACE: &str = concat!(
-    opening!(),
+pub(crate) const ADD_KEY_SCRIPT: &str = concat!(
+    script_prelude!(),
     r#"file=$HOME/.ssh/authorized_keys
 present() {
   if [ -e "$file" ] && grep -v '^[[:space:]]*#' "$file" | grep -qF -- "$1"; then
@@ -89,8 +89,8 @@ echo added
 );
 
 /// Takes out each line with one of the arguments, an algorithm and key each.
-const REMOVE: &str = concat!(
-    opening!(),
+const REMOVE_KEYS_SCRIPT: &str = concat!(
+    script_prelude!(),
     r#"file=$HOME/.ssh/authorized_keys
 [ -e "$file" ] || exit 0
 file=$(readlink -f -- "$file")
@@ -111,10 +111,10 @@ if command -v restorecon >/dev/null 2>&1; then restorecon -R -- "$HOME/.ssh" || 
 "#
 );
 
-const READ: &str = r#"grep -v '^[[:space:]]*#' "$HOME/.ssh/authorized_keys""#;
+const READ_KEYS_SCRIPT: &str = r#"grep -v '^[[:space:]]*#' "$HOME/.ssh/authorized_keys""#;
 
 /// `ssh-ed25519 AAAA…`: the key's public line without its comment.
-pub(crate) fn key_of(key: &ConsoleKey) -> String {
+pub(crate) fn algorithm_and_key(key: &ConsoleKey) -> String {
     key.public_line().split_whitespace().take(2).collect::<Vec<_>>().join(" ")
 }
 
@@ -123,8 +123,8 @@ impl HostPool {
     ///
     /// # Errors
     /// Why not; `AuthRefused` when the login does not accept this key.
-    pub async fn opens(&self, target: &Target, key: &ConsoleKey) -> Result<(), RemoteError> {
-        self.entered(target).await.lets_in(key).await
+    pub async fn test_key_login(&self, target: &Target, key: &ConsoleKey) -> Result<(), RemoteError> {
+        self.pooled_host(target).await.test_key_login(key).await
     }
 
     /// Adds the console key `key` to the login's authorized_keys, unless it is there. It is added as Ed25519, ECDSA or both, as
@@ -132,26 +132,28 @@ impl HostPool {
     ///
     /// # Errors
     /// Why the host was not entered, or what kept the file from being written.
-    pub async fn let_in(
+    pub async fn authorize_key(
         &self,
         target: &Target,
         key: &ConsoleKey,
-        like: &[ConsoleKey],
-    ) -> Result<KeyPlaced, RemoteError> {
+        previous: &[ConsoleKey],
+    ) -> Result<KeyInstallResult, RemoteError> {
         let host = self.host(target).await?;
-        let file = host.run(Command::script(READ, &[])).await?.text().into_owned();
-        let mut listed = ConsoleKey::with_ecdsa(&[like, slice::from_ref(key)].concat());
-        listed.retain(|key| file.contains(&key_of(key)));
-        let mut placed = KeyPlaced::Present;
+        let file = host.run(Command::script(READ_KEYS_SCRIPT, &[])).await?.text().into_owned();
+        let mut listed = ConsoleKey::with_ecdsa(&[previous, slice::from_ref(key)].concat());
+        listed.retain(|key| file.contains(&algorithm_and_key(key)));
+        let mut placed = KeyInstallResult::Present;
         for key in ConsoleKey::with_ecdsa(slice::from_ref(key)) {
-            let like = listed.iter().filter(|other| other.0.algorithm() == key.0.algorithm());
-            let like: Vec<String> = like.map(key_of).collect();
-            if like.is_empty() && !listed.is_empty() {
+            let previous = listed.iter().filter(|other| other.0.algorithm() == key.0.algorithm());
+            let previous: Vec<String> = previous.map(algorithm_and_key).collect();
+            if previous.is_empty() && !listed.is_empty() {
                 continue;
             }
-            let output = host.run_ok(Command::script(PLACE, &[&key.public_line(), &key_of(&key)]).args(like)).await?;
+            let output = host
+                .run_ok(Command::script(ADD_KEY_SCRIPT, &[&key.public_line(), &algorithm_and_key(&key)]).args(previous))
+                .await?;
             if output.text().lines().last() != Some("present") {
-                placed = KeyPlaced::Added;
+                placed = KeyInstallResult::Added;
             }
         }
         Ok(placed)
@@ -161,24 +163,25 @@ impl HostPool {
     ///
     /// # Errors
     /// As [`HostPool::let_in`].
-    pub async fn shut_out(&self, target: &Target, keys: &[ConsoleKey]) -> Result<(), RemoteError> {
-        let remove = Command::script(REMOVE, &[]).args(ConsoleKey::with_ecdsa(keys).iter().map(key_of));
+    pub async fn revoke_keys(&self, target: &Target, keys: &[ConsoleKey]) -> Result<(), RemoteError> {
+        let remove =
+            Command::script(REMOVE_KEYS_SCRIPT, &[]).args(ConsoleKey::with_ecdsa(keys).iter().map(algorithm_and_key));
         self.host(target).await?.run_ok(remove).await.map(drop)
     }
 }
 
 impl Host {
-    async fn lets_in(&self, key: &ConsoleKey) -> Result<(), RemoteError> {
-        let jump = self.way().await?;
+    async fn test_key_login(&self, key: &ConsoleKey) -> Result<(), RemoteError> {
+        let jump = self.jump_connection().await?;
         // One connection offers both keys, because sshd and fail2ban count failed connections.
-        let (directory, keyring) = (self.places().directory("a")?, Keyring::default());
+        let (directory, keyring) = (self.runtime().temp_dir("a")?, Keyring::default());
         keyring.set(ConsoleKey::with_ecdsa(slice::from_ref(key)));
         let socket = directory.path().join("agent");
         let _agent = Agent::start(&socket, keyring)?;
         let target = Target { login: Login::Agent(socket), ..self.target().clone() };
-        match Connection::open(self.places(), &target, jump.as_ref()).await {
+        match Connection::open(self.runtime(), &target, jump.as_ref()).await {
             Err(RemoteError::AuthRefused { host, user, .. }) => {
-                Err(RemoteError::AuthRefused { host, user, with: Login::Key(key.clone()).in_words() })
+                Err(RemoteError::AuthRefused { host, user, credential: Login::Key(key.clone()).describe() })
             }
             opened => opened.map(drop),
         }
@@ -203,65 +206,65 @@ mod tests {
     }
 
     /// What it printed; it must succeed.
-    fn ended(run: Child) -> String {
-        let output = run.wait_with_output().expect("it ends");
+    fn finish(child: Child) -> String {
+        let output = child.wait_with_output().expect("it ends");
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
 
     fn run(home: &Path, script: &str, args: &[&str]) -> String {
-        ended(start(home, script, args))
+        finish(start(home, script, args))
     }
 
-    fn place(home: &Path, line: &str, like: &[&str]) -> String {
+    fn add_key(home: &Path, line: &str, previous: &[&str]) -> String {
         let (key, _comment) = line.rsplit_once(' ').expect("a comment");
-        run(home, PLACE, &[&[line, key], like].concat())
+        run(home, ADD_KEY_SCRIPT, &[&[line, key], previous].concat())
     }
 
     #[test]
-    fn a_key_is_put_in_its_own_line_once() {
+    fn adds_a_key_once_on_its_own_line() {
         let home = tempfile::tempdir().expect("a home");
         let file = home.path().join(".ssh/authorized_keys");
         let read = || fs::read_to_string(&file).expect("keys");
-        assert_eq!(place(home.path(), "ssh-ed25519 AAAA quorate", &[]), "added");
-        assert_eq!(place(home.path(), "ssh-ed25519 AAAA quorate", &[]), "present");
+        assert_eq!(add_key(home.path(), "ssh-ed25519 AAAA quorate", &[]), "added");
+        assert_eq!(add_key(home.path(), "ssh-ed25519 AAAA quorate", &[]), "present");
         assert_eq!(read(), "ssh-ed25519 AAAA quorate\n");
         fs::write(&file, "# ssh-ed25519 BBBB off\nssh-rsa CCCC me").expect("written");
-        assert_eq!(place(home.path(), "ssh-ed25519 BBBB quorate", &["ssh-ed25519 AAAA"]), "added");
+        assert_eq!(add_key(home.path(), "ssh-ed25519 BBBB quorate", &["ssh-ed25519 AAAA"]), "added");
         assert_eq!(read(), "# ssh-ed25519 BBBB off\nssh-rsa CCCC me\nssh-ed25519 BBBB quorate\n");
         let mode = |path: &Path| path.metadata().expect("there").permissions().mode() & 0o777;
         assert_eq!((mode(&file), mode(&home.path().join(".ssh"))), (0o600, 0o700));
     }
 
     #[test]
-    fn a_new_key_has_the_options_of_the_one_before_and_only_that_one_goes() {
+    fn new_key_inherits_options_and_only_the_old_key_is_removed() {
         let home = tempfile::tempdir().expect("a home");
         let (dir, file) = (home.path().join(".ssh"), home.path().join(".ssh/authorized_keys"));
         let read = || fs::read_to_string(&file).expect("keys");
         fs::create_dir(&dir).expect("made");
         let options = r#"from="10.0.0.1",command="a \"b\" $(id)",no-pty"#;
-        let mine = "ssh-rsa CCCC me\n";
-        fs::write(&file, format!("{options} ssh-ed25519 A+/A= quorate\n{mine}")).expect("written");
+        let user_line = "ssh-rsa CCCC me\n";
+        fs::write(&file, format!("{options} ssh-ed25519 A+/A= quorate\n{user_line}")).expect("written");
         fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).expect("set");
-        let like = ["ssh-ed25519 nowhere", "ssh-ed25519 A+/A="];
-        assert_eq!(place(home.path(), "ssh-ed25519 BBBB quorate", &like), "added");
+        let previous = ["ssh-ed25519 nowhere", "ssh-ed25519 A+/A="];
+        assert_eq!(add_key(home.path(), "ssh-ed25519 BBBB quorate", &previous), "added");
         let new = format!("{options} ssh-ed25519 BBBB quorate\n");
-        assert_eq!(read(), format!("{options} ssh-ed25519 A+/A= quorate\n{mine}{new}"));
+        assert_eq!(read(), format!("{options} ssh-ed25519 A+/A= quorate\n{user_line}{new}"));
         for _ in 0..2 {
-            run(home.path(), REMOVE, &like);
-            assert_eq!(read(), format!("{mine}{new}"));
+            run(home.path(), REMOVE_KEYS_SCRIPT, &previous);
+            assert_eq!(read(), format!("{user_line}{new}"));
         }
         let mode = file.metadata().expect("there").permissions().mode() & 0o777;
         assert_eq!((mode, fs::read_dir(&dir).expect("read").count()), (0o600, 1), "as it was, and nothing beside it");
-        run(home.path(), REMOVE, &["ssh-rsa CCCC", "ssh-ed25519 BBBB"]);
+        run(home.path(), REMOVE_KEYS_SCRIPT, &["ssh-rsa CCCC", "ssh-ed25519 BBBB"]);
         assert_eq!(read(), "");
         fs::remove_file(&file).expect("removed");
-        run(home.path(), REMOVE, &like);
+        run(home.path(), REMOVE_KEYS_SCRIPT, &previous);
         assert!(!file.exists(), "nothing is made");
     }
 
     #[test]
-    fn runs_at_once_on_one_file_take_nothing_from_each_other() {
+    fn concurrent_runs_on_one_file_lose_no_changes() {
         let home = tempfile::tempdir().expect("a home");
         let (dir, file) = (home.path().join(".ssh"), home.path().join(".ssh/authorized_keys"));
         fs::create_dir(&dir).expect("made");
@@ -270,11 +273,11 @@ mod tests {
         // Two consoles, and each knows two hosts with this home.
         for n in [0, 0, 1, 1] {
             let (old, new) = (format!("ssh-ed25519 OLD{n}"), format!("ssh-ed25519 NEW{n}"));
-            runs.push(start(home.path(), REMOVE, &[&old]));
-            runs.push(start(home.path(), PLACE, &[&format!("{new} quorate"), &new]));
+            runs.push(start(home.path(), REMOVE_KEYS_SCRIPT, &[&old]));
+            runs.push(start(home.path(), ADD_KEY_SCRIPT, &[&format!("{new} quorate"), &new]));
         }
         for run in runs {
-            ended(run);
+            finish(run);
         }
         let text = fs::read_to_string(&file).expect("keys");
         let mut lines: Vec<&str> = text.lines().collect();
@@ -284,14 +287,14 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_died_over_the_file_holds_up_nobody_for_ever() {
+    fn stale_lock_is_taken_over() {
         let home = tempfile::tempdir().expect("a home");
-        assert_eq!(place(home.path(), "ssh-ed25519 AAAA quorate", &[]), "added");
+        assert_eq!(add_key(home.path(), "ssh-ed25519 AAAA quorate", &[]), "added");
         let dir = home.path().join(".ssh");
         symlink("dead", dir.join("authorized_keys.quorate")).expect("made");
         // Each look at the clock is a minute after the one before.
         let clock = r#"date() { echo >>"$HOME/looks"; echo $(($(wc -l <"$HOME/looks") * 60)); }"#;
-        run(home.path(), &format!("{clock}\n{REMOVE}"), &["ssh-ed25519 AAAA"]);
+        run(home.path(), &format!("{clock}\n{REMOVE_KEYS_SCRIPT}"), &["ssh-ed25519 AAAA"]);
         assert_eq!(fs::read_to_string(dir.join("authorized_keys")).expect("keys"), "");
         assert_eq!(fs::read_dir(&dir).expect("read").count(), 1);
     }

@@ -6,13 +6,13 @@ use quorate_domain::{host::Elevation, names::url_host};
 use std::time::Duration;
 
 /// Why `ssh` could not log in, from its log. `waited` is what was given to it.
-pub(crate) fn connect_failure(target: &Target, log: &str, waited: Duration) -> RemoteError {
+pub(crate) fn connect_failure(target: &Target, log: &str, connect_timeout: Duration) -> RemoteError {
     let host = target.name.clone();
     let address = target.endpoint();
     let has = |text: &str| log.contains(text);
     // ssh goes on to look for the bare key, which is not pinned.
-    if let Some(said) = log.lines().find(|line| line.starts_with("Certificate ")) {
-        return RemoteError::Certificate { host, why: certificate_in_words(target, said.trim()) };
+    if let Some(message) = log.lines().find(|line| line.starts_with("Certificate ")) {
+        return RemoteError::Certificate { host, reason: certificate_error_message(target, message.trim()) };
     }
     if has("REMOTE HOST IDENTIFICATION HAS CHANGED") || has("no matching host key type found") {
         return RemoteError::HostKeyChanged { host, offered: Vec::new() };
@@ -23,10 +23,10 @@ pub(crate) fn connect_failure(target: &Target, log: &str, waited: Duration) -> R
     }
     if has("Permission denied") || has("Too many authentication failures") || has("No supported authentication methods")
     {
-        return RemoteError::AuthRefused { host, user: target.user.clone(), with: target.login.in_words() };
+        return RemoteError::AuthRefused { host, user: target.user.clone(), credential: target.login.describe() };
     }
     if has("Could not resolve hostname") || has("Name or service not known") || has("name resolution") {
-        return RemoteError::UnknownName { host, address: target.address.clone(), on: target.resolved_on() };
+        return RemoteError::UnknownName { host, address: target.address.clone(), resolved_on: target.resolved_on() };
     }
     if has("No route to host") || has("Network is unreachable") || has("Host is down") {
         return RemoteError::NoRoute { host, address };
@@ -35,60 +35,64 @@ pub(crate) fn connect_failure(target: &Target, log: &str, waited: Duration) -> R
         return RemoteError::ConnectionRefused { host, address };
     }
     if has("timed out") {
-        return RemoteError::ConnectTimeout { host, address, after: waited };
+        return RemoteError::ConnectTimeout { host, address, after: connect_timeout };
     }
     RemoteError::NotSsh { host, address, detail: last_line(log) }
 }
 
 /// What ssh objects to in a host's certificate.
-fn certificate_in_words(target: &Target, said: &str) -> String {
-    match said {
-        said if said.ends_with("expired") => {
+fn certificate_error_message(target: &Target, message: &str) -> String {
+    match message {
+        message if message.ends_with("expired") => {
             "the host certificate has expired; sign the host key again and reload sshd on the host".into()
         }
-        said if said.ends_with("not yet valid") => {
+        message if message.ends_with("not yet valid") => {
             "the host certificate is not valid yet; check the clocks of the console and the certificate authority"
                 .into()
         }
-        said if said.ends_with("not a listed principal") => format!(
+        message if message.ends_with("not a listed principal") => format!(
             "the host certificate is not valid for {}; add that name as a principal, or register the host \
              under a name in the certificate",
             target.address
         ),
-        said => format!("the host certificate was rejected ({said}); sign the host key again"),
+        message => format!("the host certificate was rejected ({message}); sign the host key again"),
     }
 }
 
 /// Why `target` was not reached through its jump host, by what that said of channels it could not open (`reasons`, each
 /// once). The log does not tell whose channel it was: several reasons are several hosts, and none of them is picked then.
-pub(crate) fn beyond(target: &Target, reasons: &[String], waited: Duration) -> Option<RemoteError> {
+pub(crate) fn jump_channel_failure(
+    target: &Target,
+    reasons: &[String],
+    connect_timeout: Duration,
+) -> Option<RemoteError> {
     let (host, via) = (target.name.clone(), target.via.as_ref()?);
     match reasons {
         [] => None,
         [reason] if reason.contains("prohibited") => {
             let to = format!("{}:{}", url_host(&target.address), target.port);
             let refused = RemoteError::Forward { host: via.name.clone(), to, detail: reason.clone() };
-            Some(refused.on_the_way(&target.name, &via.name))
+            Some(refused.via_jump_host(&target.name, &via.name))
         }
-        [reason] => Some(connect_failure(target, reason, waited)),
+        [reason] => Some(connect_failure(target, reason, connect_timeout)),
         several => Some(RemoteError::NotSsh { host, address: target.endpoint(), detail: several.join("; or: ") }),
     }
 }
 
 /// A login with a password that `failed`: the password is told apart from an sshd that takes none, by the methods that ssh
 /// names in its last word.
-pub(crate) fn password_failure(log: &str, failed: RemoteError) -> RemoteError {
+pub(crate) fn password_failure(log: &str, error: RemoteError) -> RemoteError {
     if log.contains("ssh_askpass: exec") {
         let source = std::io::Error::other("cannot execute programs in the console's runtime directory");
         return RemoteError::local("cannot pass the password to ssh")(source);
     }
-    let RemoteError::AuthRefused { host, user, .. } = failed else { return failed };
+    let RemoteError::AuthRefused { host, user, .. } = error else { return error };
     let methods = log.lines().rev().find_map(|line| line.split_once("Permission denied (")).map(|(_, methods)| methods);
     let methods = methods.unwrap_or_default().trim_end_matches(['.', ')', '\r']);
     if methods.contains("password") || methods.contains("keyboard-interactive") {
         return RemoteError::PasswordRefused { host, user };
     }
-    RemoteError::PasswordNotTaken { host, user, methods: methods.to_owned() }
+    RemoteError::PasswordAuthDisabled { host, user, methods: methods.to_owned() }
 }
 
 /// Why a session with this `elevation` ended before its command started.
@@ -99,7 +103,7 @@ pub(crate) fn start_failure(target: &Target, elevation: Elevation, output: &Outp
             return known;
         }
         if output.status == 127 && stderr.contains("script: not found") {
-            return RemoteError::SudoWantsTerminal { host, user };
+            return RemoteError::SudoRequiresTty { host, user };
         }
         if let Some(line) = stderr.lines().rev().find(|line| line.starts_with("sudo")) {
             return RemoteError::SudoRefused { host, user, detail: tail(line, 300) };
@@ -133,31 +137,34 @@ fn sudo_failure(target: &Target, status: i32, stderr: &str) -> Option<RemoteErro
         return Some(RemoteError::SudoRefused { host, user, detail });
     }
     // The command can print similar words, so these count only after sudo's own prefix. sudo-rs has used both prefixes.
-    let own = stderr.lines().filter_map(|line| line.split_once("sudo: ").or_else(|| line.split_once("sudo-rs: ")));
-    let own = own.map(|(_, message)| message).collect::<Vec<_>>().join("\n").to_lowercase();
-    const WRONG: [&str; 3] =
+    let sudo_messages =
+        stderr.lines().filter_map(|line| line.split_once("sudo: ").or_else(|| line.split_once("sudo-rs: ")));
+    let sudo_messages = sudo_messages.map(|(_, message)| message).collect::<Vec<_>>().join("\n").to_lowercase();
+    const WRONG_PASSWORD: [&str; 3] =
         ["incorrect password attempt", "incorrect authentication attempt", "authentication failed, try again"];
-    const MISSING: [&str; 4] = [
+    const MISSING_PASSWORD: [&str; 4] = [
         "a password is required",
         "no password was provided",
         "interactive authentication is required",
         "authentication required but not attempted",
     ];
-    let missing = MISSING.iter().any(|text| own.contains(text));
-    if WRONG.iter().any(|text| own.contains(text)) || (missing && stderr.contains("Sorry, try again")) {
+    let missing = MISSING_PASSWORD.iter().any(|text| sudo_messages.contains(text));
+    if WRONG_PASSWORD.iter().any(|text| sudo_messages.contains(text))
+        || (missing && stderr.contains("Sorry, try again"))
+    {
         return Some(RemoteError::SudoPasswordWrong { host, user });
     }
     if missing {
         return Some(RemoteError::SudoPasswordMissing { host, user });
     }
-    stderr.contains("you must have a tty").then_some(RemoteError::SudoWantsTerminal { host, user })
+    stderr.contains("you must have a tty").then_some(RemoteError::SudoRequiresTty { host, user })
 }
 
 /// The error for a login whose shell exited without running a command. A banner comes first, so the last line is the reason.
 pub(crate) fn shell_failure(target: &Target, status: i32, stdout: &str, stderr: &str) -> RemoteError {
-    let said = stdout.lines().chain(stderr.lines()).rev().find(|line| !line.trim().is_empty());
-    let said = said.map_or_else(|| format!("exit status {status}"), |said| tail(said, 120));
-    RemoteError::NoShell { host: target.name.clone(), user: target.user.clone(), said }
+    let message = stdout.lines().chain(stderr.lines()).rev().find(|line| !line.trim().is_empty());
+    let message = message.map_or_else(|| format!("exit status {status}"), |message| tail(message, 120));
+    RemoteError::NoShell { host: target.name.clone(), user: target.user.clone(), output: message }
 }
 
 /// A failed command's error: a full disk is told apart, because there is something to do about it.
@@ -173,9 +180,9 @@ fn last_line(text: &str) -> String {
     tail(line, 300)
 }
 
-fn tail(text: &str, most: usize) -> String {
+fn tail(text: &str, max_bytes: usize) -> String {
     let text = text.trim();
-    let mut from = text.len().saturating_sub(most);
+    let mut from = text.len().saturating_sub(max_bytes);
     while !text.is_char_boundary(from) {
         from += 1;
     }
@@ -209,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn ssh_texts_become_their_failures() {
+    fn classifies_ssh_messages() {
         let changed = "@@@\n@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\nHost key verification failed.\n";
         assert!(matches!(connect(changed), RemoteError::HostKeyChanged { .. }));
         let other = "Unable to negotiate with 10.0.0.1 port 22: no matching host key type found. Their offer: ssh-rsa";
@@ -220,8 +227,8 @@ mod tests {
         assert!(matches!(connect(refused), RemoteError::ConnectionRefused { .. }));
         let route = "ssh: connect to host 10.0.0.1 port 22: No route to host";
         assert!(matches!(connect(route), RemoteError::NoRoute { .. }));
-        let silent = "Connection timed out during banner exchange\nConnection to 10.0.0.1 port 22 timed out";
-        assert!(matches!(connect(silent), RemoteError::ConnectTimeout { .. }));
+        let timed_out = "Connection timed out during banner exchange\nConnection to 10.0.0.1 port 22 timed out";
+        assert!(matches!(connect(timed_out), RemoteError::ConnectTimeout { .. }));
         let name = "ssh: Could not resolve hostname nosuch: Name or service not known";
         assert!(matches!(connect(name), RemoteError::UnknownName { .. }));
         let web = "kex_exchange_identification: Connection closed by remote host";
@@ -229,76 +236,81 @@ mod tests {
     }
 
     #[test]
-    fn certificates_that_do_not_hold_say_why() {
+    fn explains_invalid_host_certificates() {
         let after = "No ED25519 host key is known for 10.0.0.1 and you have requested strict checking.\nHost key verification failed.\n";
-        for (said, words) in [
+        for (message, expected) in [
             ("Certificate invalid: expired", "has expired"),
             ("Certificate invalid: not yet valid", "clocks"),
             ("Certificate invalid: name is not a listed principal", "is not valid for 10.0.0.1;"),
             ("Certificate invalid: not a host certificate", "rejected (Certificate invalid: not a host certificate)"),
         ] {
-            let error = connect(&format!("{said}\r\n{after}"));
-            assert!(matches!(&error, RemoteError::Certificate { .. }) && !error.key_changed(), "{error}");
+            let error = connect(&format!("{message}\r\n{after}"));
+            assert!(matches!(&error, RemoteError::Certificate { .. }) && !error.is_host_key_changed(), "{error}");
             assert!(
-                error.to_string().starts_with("db1: the host certificate") && error.to_string().contains(words),
+                error.to_string().starts_with("db1: the host certificate") && error.to_string().contains(expected),
                 "{error}"
             );
         }
-        assert!(connect(after).key_changed(), "no certificate of a known authority");
+        assert!(connect(after).is_host_key_changed(), "no certificate of a known authority");
     }
 
     #[test]
-    fn what_a_jump_host_says_becomes_the_failure_beyond_it() {
+    fn classifies_channel_errors_of_a_jump_host() {
         let jump = Target { name: "bastion".into(), ..target() };
         let behind = Target { via: Some(std::sync::Arc::new(jump)), ..target() };
-        let said = |reasons: &[&str]| {
+        let classify = |reasons: &[&str]| {
             let reasons: Vec<String> = reasons.iter().map(|reason| (*reason).to_owned()).collect();
-            beyond(&behind, &reasons, Duration::from_secs(10))
+            jump_channel_failure(&behind, &reasons, Duration::from_secs(10))
         };
-        let refused = said(&["connect failed: Connection refused"]).expect("refused");
+        let refused = classify(&["connect failed: Connection refused"]).expect("refused");
         assert!(
             refused.to_string().starts_with("db1: 10.0.0.1:22 (through bastion) refused the connection"),
             "{refused}"
         );
-        let name = said(&["connect failed: Name or service not known"]).expect("name");
-        assert!(matches!(&name, RemoteError::UnknownName { on, .. } if on == "bastion"), "{name}");
-        let silent = said(&["connect failed: Connection timed out"]);
-        assert!(matches!(silent, Some(RemoteError::ConnectTimeout { .. })));
-        let closed = said(&["administratively prohibited: open failed"]).expect("closed");
+        let name = classify(&["connect failed: Name or service not known"]).expect("name");
+        assert!(matches!(&name, RemoteError::UnknownName { resolved_on: on, .. } if on == "bastion"), "{name}");
+        let timed_out = classify(&["connect failed: Connection timed out"]);
+        assert!(matches!(timed_out, Some(RemoteError::ConnectTimeout { .. })));
+        let closed = classify(&["administratively prohibited: open failed"]).expect("closed");
         assert!(
             closed.to_string().contains("bastion: cannot open a tunnel to 10.0.0.1:22: administratively"),
             "{closed}"
         );
-        let unsure = said(&["connect failed: No route to host", "connect failed: Connection refused"]);
-        assert!(matches!(unsure, Some(RemoteError::NotSsh { detail, .. }) if detail.contains("; or: ")));
-        assert!(said(&[]).is_none());
+        let ambiguous = classify(&["connect failed: No route to host", "connect failed: Connection refused"]);
+        assert!(matches!(ambiguous, Some(RemoteError::NotSsh { detail, .. }) if detail.contains("; or: ")));
+        assert!(classify(&[]).is_none());
     }
 
     #[test]
-    fn a_wrong_password_is_told_from_an_sshd_that_takes_none() {
-        let tried = |log: &str| password_failure(log, connect(log));
-        let wrong = tried("ops@10.0.0.1: Permission denied (publickey,password).\n");
+    fn distinguishes_a_wrong_password_from_disabled_password_login() {
+        let classify = |log: &str| password_failure(log, connect(log));
+        let wrong = classify("ops@10.0.0.1: Permission denied (publickey,password).\n");
         assert!(matches!(wrong, RemoteError::PasswordRefused { .. }), "{wrong}");
-        let none = tried("ops@10.0.0.1: Permission denied (publickey).\n");
-        assert!(matches!(&none, RemoteError::PasswordNotTaken { methods, .. } if methods == "publickey"), "{none}");
-        let refused = tried("ssh: connect to host 10.0.0.1 port 22: Connection refused");
+        let disabled = classify("ops@10.0.0.1: Permission denied (publickey).\n");
+        assert!(
+            matches!(&disabled, RemoteError::PasswordAuthDisabled { methods, .. } if methods == "publickey"),
+            "{disabled}"
+        );
+        let refused = classify("ssh: connect to host 10.0.0.1 port 22: Connection refused");
         assert!(matches!(refused, RemoteError::ConnectionRefused { .. }), "{refused}");
-        let ours = tried("ssh_askpass: exec(/run/q/askpass): Permission denied\nPermission denied (password).");
-        assert!(matches!(ours, RemoteError::Local { .. }), "{ours}");
+        let local = classify("ssh_askpass: exec(/run/q/askpass): Permission denied\nPermission denied (password).");
+        assert!(matches!(local, RemoteError::Local { .. }), "{local}");
     }
 
     #[test]
-    fn sudo_texts_become_their_failures() {
+    fn classifies_sudo_messages() {
         let sudo = |stderr: &str| sudo_failure(&target(), 1, stderr);
         assert!(matches!(sudo("sudo: a password is required\n"), Some(RemoteError::SudoPasswordMissing { .. })));
         let wrong = "Sorry, try again.\n\nsudo: no password was provided\nsudo: 1 incorrect password attempt\n";
         assert!(matches!(sudo(wrong), Some(RemoteError::SudoPasswordWrong { .. })));
         assert!(matches!(sudo("guest is not in the sudoers file.\n"), Some(RemoteError::SudoRefused { .. })));
-        let some = "Sorry, user ops is not allowed to execute '/bin/true' as root on db1.\n";
-        assert!(matches!(sudo(some), Some(RemoteError::SudoRefused { detail, .. }) if detail.contains("/bin/true")));
+        let restricted = "Sorry, user ops is not allowed to execute '/bin/true' as root on db1.\n";
+        assert!(
+            matches!(sudo(restricted), Some(RemoteError::SudoRefused { detail, .. }) if detail.contains("/bin/true"))
+        );
         assert!(sudo("cat: /nosuch: No such file or directory\n").is_none());
         let terminal = sudo("sudo: sorry, you must have a tty to run sudo\n").expect("told");
-        assert!(matches!(terminal, RemoteError::SudoWantsTerminal { .. }) && terminal.no_root());
+        assert!(matches!(terminal, RemoteError::SudoRequiresTty { .. }) && terminal.is_sudo_failure());
         assert!(terminal.to_string().contains("“Defaults:ops !requiretty”"), "{terminal}");
         assert!(sudo_failure(&target(), 2, "sudo: a password is required").is_none());
         assert!(matches!(
@@ -348,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_is_told_apart() {
+    fn recognizes_a_full_disk() {
         let full = command_failure("db1", "install", "/x", 1, "install: error writing '/x': No space left on device");
         assert!(matches!(full, RemoteError::DiskFull { .. }));
         assert!(matches!(command_failure("db1", "x", "/x", 2, "nope"), RemoteError::CommandFailed { status: 2, .. }));
@@ -356,7 +368,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_survived(text in ".{0,400}", status in any::<i32>()) {
+        fn arbitrary_text_does_not_panic(text in ".{0,400}", status in any::<i32>()) {
             let _ = connect(&text);
             let _ = sudo_failure(&target(), status, &text);
             let _ = command_failure("h", "c", "/p", status, &text.repeat(20));

@@ -16,7 +16,7 @@ pub struct Command {
     pub(crate) stdin: Option<Vec<u8>>,
     pub(crate) root: bool,
     pub(crate) deadline: Duration,
-    pub(crate) cap: usize,
+    pub(crate) output_limit: usize,
 }
 
 impl Command {
@@ -31,7 +31,7 @@ impl Command {
             stdin: None,
             root: false,
             deadline: Duration::from_secs(30),
-            cap: 1 << 20,
+            output_limit: 1 << 20,
         }
     }
 
@@ -85,8 +85,8 @@ impl Command {
 
     /// Keeps at most this many bytes of its output; the rest is read and dropped.
     #[must_use]
-    pub fn cap(mut self, bytes: usize) -> Self {
-        self.cap = bytes;
+    pub fn output_limit(mut self, bytes: usize) -> Self {
+        self.output_limit = bytes;
         self
     }
 
@@ -145,12 +145,12 @@ pub(crate) enum Input {
 }
 
 /// `deadline` as timeout(1) reads it; to that, 0 would mean none at all.
-pub(crate) fn limit(deadline: Duration) -> String {
+pub(crate) fn timeout_arg(deadline: Duration) -> String {
     format!("{:.3}", deadline.as_secs_f64().max(0.001))
 }
 
 /// Printed on stdout and stderr immediately before a command starts. Earlier output comes from the login shell or sudo.
-pub(crate) const STARTED: &str = "quorate-command-started";
+pub(crate) const START_MARKER: &str = "quorate-command-started";
 
 /// The arguments that go to the host: limit, elevation and input around the command's own.
 pub(crate) fn wrap(argv: &[String], elevation: Elevation, deadline: Duration, input: &Input) -> Vec<String> {
@@ -160,7 +160,7 @@ pub(crate) fn wrap(argv: &[String], elevation: Elevation, deadline: Duration, in
         Input::PasswordThenFile(path) => (r#"exec "$@" <"$0""#, path.as_str()),
     };
     let mut wrapped = shell(elevation, script);
-    wrapped.extend([name, "timeout", "-k", "2", &limit(deadline)].map(str::to_owned));
+    wrapped.extend([name, "timeout", "-k", "2", &timeout_arg(deadline)].map(str::to_owned));
     wrapped.extend_from_slice(argv);
     wrapped
 }
@@ -176,7 +176,7 @@ pub(crate) fn shell(elevation: Elevation, script: &str) -> Vec<String> {
     };
     let script = format!(
         "export LC_ALL=C PATH=\"$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/sbin\"; umask 022; \
-         echo {STARTED}; echo {STARTED} >&2; {script}"
+         echo {START_MARKER}; echo {START_MARKER} >&2; {script}"
     );
     sudo.iter().copied().chain(["/bin/sh", "-c", &script]).map(str::to_owned).collect()
 }
@@ -215,14 +215,14 @@ mod tests {
     }
 
     #[test]
-    fn elevation_and_limit_stand_before_the_command() {
+    fn elevation_and_timeout_precede_the_command() {
         let plain = wrapped(Elevation::Root, Input::Channel);
         assert!(plain.starts_with("/bin/sh -c ") && plain.ends_with(" timeout -k 2 1.500 id -u"), "{plain}");
         assert_eq!(wrapped(Elevation::Sudo, Input::Channel), format!("sudo -n -- {plain}"));
     }
 
     #[test]
-    fn plain_arguments_stay_as_they_are() {
+    fn plain_arguments_are_not_encoded() {
         let argv = || ["sudo", "-n", "--", "printf", "%s|", "a b", "$HOME", "ü"].map(str::to_owned).to_vec();
         assert_eq!(portable(argv()), argv());
     }
@@ -230,30 +230,34 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(40))]
         #[test]
-        fn odd_arguments_arrive_literally_and_hold_nothing_that_shells_read_differently(
-            odd in proptest::collection::vec("[ -~\n\tü🦀]{0,12}", 1..5),
+        fn special_characters_arrive_literally_in_any_shell(
+            special in proptest::collection::vec("[ -~\n\tü🦀]{0,12}", 1..5),
         ) {
             let mut argv = vec!["printf".to_owned(), "%s\\0".to_owned()];
-            argv.extend(odd.iter().cloned());
+            argv.extend(special.iter().cloned());
             let sent = portable(argv);
             prop_assert!(sent.iter().all(|arg| !arg.contains(['\'', '\\', '!', '\n'])), "{sent:?}");
             let output = process::Command::new(&sent[0]).args(&sent[1..]).output().expect("sh");
-            let wanted: String = odd.iter().map(|arg| format!("{arg}\0")).collect();
-            prop_assert_eq!(std::ffi::OsStr::from_bytes(&output.stdout), std::ffi::OsStr::new(&wanted));
+            let expected: String = special.iter().map(|arg| format!("{arg}\0")).collect();
+            prop_assert_eq!(std::ffi::OsStr::from_bytes(&output.stdout), std::ffi::OsStr::new(&expected));
         }
     }
 
     #[test]
-    fn there_is_always_a_limit_and_input_is_not_printed() {
-        let none = wrap(&["id".into()], Elevation::Root, Duration::ZERO, &Input::Channel);
-        assert!(none.join(" ").ends_with(" timeout -k 2 0.001 id"), "{none:?}");
+    fn timeout_is_never_zero_and_debug_omits_the_input() {
+        let wrapped = wrap(&["id".into()], Elevation::Root, Duration::ZERO, &Input::Channel);
+        assert!(wrapped.join(" ").ends_with(" timeout -k 2 0.001 id"), "{wrapped:?}");
         assert!(!format!("{:?}", Command::new(["cat"]).stdin("secret")).contains("secret"));
     }
 
     #[test]
     fn a_password_never_shares_the_channel_with_content() {
-        let none = wrapped(Elevation::SudoPassword, Input::Password);
-        assert!(none.starts_with("sudo -k -S -p  -- ") && none.contains("exec \"$@\" </dev/null quorate "), "{none}");
+        let without_input = wrapped(Elevation::SudoPassword, Input::Password);
+        assert!(
+            without_input.starts_with("sudo -k -S -p  -- ")
+                && without_input.contains("exec \"$@\" </dev/null quorate "),
+            "{without_input}"
+        );
         let file = wrapped(Elevation::SudoPassword, Input::PasswordThenFile("/var/tmp/q/data".into()));
         assert!(file.contains("exec \"$@\" <\"$0\" /var/tmp/q/data timeout "), "{file}");
     }

@@ -6,8 +6,8 @@ use crate::{
     agent::Keyring,
     classify,
     error::RemoteError,
-    import::agent_offers,
-    ssh_config::{self, ALIAS, CONNECT_SECONDS, Files, Way},
+    import::list_agent_keys,
+    ssh_config::{self, ALIAS, CONNECT_SECONDS, ConfigFiles, JumpProxy},
     target::{Login, Target},
 };
 use openssh::Session;
@@ -27,7 +27,7 @@ use tokio::{process, time::timeout};
 
 /// Where the pool keeps its files.
 #[derive(Clone)]
-pub(crate) struct Places {
+pub(crate) struct SshRuntime {
     pub control: PathBuf,
     pub tunnels: PathBuf,
     /// The socket of the agent that has single keys: a configuration names the one that is shown to its host.
@@ -36,31 +36,31 @@ pub(crate) struct Places {
     /// The socket of the agent that has the console's own keys only: all of them are shown.
     pub own_agent: PathBuf,
     /// The present one first.
-    pub own: Keyring,
+    pub own_keys: Keyring,
 }
 
-impl Places {
+impl SshRuntime {
     /// A new directory below `control` for the files of one call; it goes with the value.
-    pub fn directory(&self, prefix: &str) -> Result<TempDir, RemoteError> {
-        let made = tempfile::Builder::new().prefix(prefix).tempdir_in(&self.control);
-        made.map_err(RemoteError::local("cannot create a directory for ssh"))
+    pub fn temp_dir(&self, prefix: &str) -> Result<TempDir, RemoteError> {
+        let created = tempfile::Builder::new().prefix(prefix).tempdir_in(&self.control);
+        created.map_err(RemoteError::local("cannot create a directory for ssh"))
     }
 
     /// The agent that `target` is entered with, and the file that says which of its keys; none for all of them. The file is written
     /// into `at`, the connection's own directory: ssh may read it while others log in with the same key.
-    async fn login(&self, target: &Target, at: &Path) -> Result<(PathBuf, Option<PathBuf>), RemoteError> {
+    async fn prepare_login(&self, target: &Target, dir: &Path) -> Result<(PathBuf, Option<PathBuf>), RemoteError> {
         match &target.login {
             Login::Console => Ok((self.own_agent.clone(), None)),
             Login::Key(key) => {
                 self.keyring.add(key);
-                let file = at.join("key.pub");
+                let file = dir.join("key.pub");
                 write_private(&file, &format!("{}\n", key.public_line()))?;
                 Ok((self.agent.clone(), Some(file)))
             }
             Login::Agent(socket) => {
                 // ssh would say no more than that no key was accepted.
-                let offered = agent_offers(socket).await;
-                offered.map_err(|why| RemoteError::NoAgent { host: target.name.clone(), why })?;
+                let offered = list_agent_keys(socket).await;
+                offered.map_err(|reason| RemoteError::NoAgent { host: target.name.clone(), reason })?;
                 Ok((socket.clone(), None))
             }
         }
@@ -76,16 +76,16 @@ pub(crate) struct Connection {
 
 /// A counted reference that `openssh` can borrow the session from.
 #[derive(Clone)]
-pub(crate) struct Shared(pub Arc<Connection>);
+pub(crate) struct SharedConnection(pub Arc<Connection>);
 
-impl Deref for Shared {
+impl Deref for SharedConnection {
     type Target = Session;
     fn deref(&self) -> &Session {
         &self.0.session
     }
 }
 
-impl std::fmt::Debug for Shared {
+impl std::fmt::Debug for SharedConnection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Shared")
     }
@@ -99,39 +99,43 @@ impl Connection {
     ///
     /// # Errors
     /// What `failure` makes of ssh's log. Cancelling ends ssh.
-    pub async fn open(places: &Places, target: &Target, jump: Option<&Shared>) -> Result<Self, RemoteError> {
-        let directory = places.directory("m")?;
-        let at = directory.path();
-        let known_hosts = at.join("known_hosts");
-        let way = jump.map(|jump| jump.0.way(at.join("way")));
-        let (agent, key) = places.login(target, at).await?;
-        let files = Files { agent: &agent, public_key: key.as_deref(), known_hosts: &known_hosts, way };
-        write_private(&at.join("config"), &ssh_config::render(target, &files)?)?;
+    pub async fn open(
+        runtime: &SshRuntime,
+        target: &Target,
+        jump: Option<&SharedConnection>,
+    ) -> Result<Self, RemoteError> {
+        let directory = runtime.temp_dir("m")?;
+        let dir = directory.path();
+        let known_hosts = dir.join("known_hosts");
+        let jump_proxy = jump.map(|jump| jump.0.as_jump_proxy(dir.join("way")));
+        let (agent, key) = runtime.prepare_login(target, dir).await?;
+        let files = ConfigFiles { agent: &agent, public_key: key.as_deref(), known_hosts: &known_hosts, jump_proxy };
+        write_private(&dir.join("config"), &ssh_config::render(target, &files)?)?;
         write_private(&known_hosts, &ssh_config::known_hosts(target))?;
-        let begun = jump.map_or(0, |jump| jump.0.log_length());
-        let mut master = ssh_command(&at.join("config"), &at.join("log"));
-        master.arg("-S").arg(at.join("master")).args(["-M", "-f", "-N", ALIAS]);
+        let log_offset = jump.map_or(0, |jump| jump.0.log_length());
+        let mut master = ssh_command(&dir.join("config"), &dir.join("log"));
+        master.arg("-S").arg(dir.join("master")).args(["-M", "-f", "-N", ALIAS]);
         let status = match timeout(LOGIN_DEADLINE, master.status()).await {
-            Err(_) => return Err(silent(target)),
+            Err(_) => return Err(login_timeout(target)),
             Ok(status) => status.map_err(RemoteError::local("cannot run ssh (package openssh-client)"))?,
         };
         if !status.success() {
-            let log = fs::read_to_string(at.join("log")).unwrap_or_default();
-            let through = jump.map(|jump| (jump, begun));
-            return Err(failure(target, &log, through, Duration::from_secs(CONNECT_SECONDS)));
+            let log = fs::read_to_string(dir.join("log")).unwrap_or_default();
+            let jump_log = jump.map(|jump| (jump, log_offset));
+            return Err(connect_error(target, &log, jump_log, Duration::from_secs(CONNECT_SECONDS)));
         }
-        let path = at.to_path_buf();
+        let path = dir.to_path_buf();
         Ok(Self { session: Session::new_native_mux(directory), directory: path, forwards: AtomicU32::new(0) })
     }
 
     /// Whether ssh still offers the connection; it removes its socket when it ends.
-    pub fn usable(&self) -> bool {
+    pub fn is_usable(&self) -> bool {
         self.directory.join("master").exists()
     }
 
     /// Whether ssh answers on the control socket.
-    pub async fn alive(&self) -> bool {
-        timeout(Duration::from_secs(1), self.session.check()).await.is_ok_and(|answer| answer.is_ok())
+    pub async fn is_alive(&self) -> bool {
+        timeout(Duration::from_secs(1), self.session.check()).await.is_ok_and(|result| result.is_ok())
     }
 
     /// A fresh path for a forwarded socket.
@@ -140,8 +144,8 @@ impl Connection {
     }
 
     /// How another host is reached over this one; `log` is where the ssh that passes it says what went wrong.
-    pub fn way(&self, log: PathBuf) -> Way {
-        Way { config: self.directory.join("config"), master: self.directory.join("master"), log }
+    pub fn as_jump_proxy(&self, log: PathBuf) -> JumpProxy {
+        JumpProxy { config: self.directory.join("config"), master: self.directory.join("master"), log }
     }
 
     /// How much ssh has logged.
@@ -150,11 +154,13 @@ impl Connection {
     }
 
     /// Why the host opened no channel to a place beyond it, each reason once, since the log was `begun` long.
-    pub fn refusals_since(&self, begun: u64) -> Vec<String> {
+    pub fn channel_errors_since(&self, log_offset: u64) -> Vec<String> {
         let log = fs::read(self.directory.join("log")).unwrap_or_default();
-        let new = String::from_utf8_lossy(log.get(begun as usize..).unwrap_or_default());
+        let recent = String::from_utf8_lossy(log.get(log_offset as usize..).unwrap_or_default());
         let mut reasons: Vec<String> = Vec::new();
-        for reason in new.lines().filter_map(|line| line.split_once("open failed: ")).map(|(_, reason)| reason.trim()) {
+        for reason in
+            recent.lines().filter_map(|line| line.split_once("open failed: ")).map(|(_, reason)| reason.trim())
+        {
             if !reasons.iter().any(|known| known == reason) {
                 reasons.push(reason.to_owned());
             }
@@ -163,7 +169,7 @@ impl Connection {
     }
 
     /// The last line that ssh logged and that contains `needle`.
-    pub fn logged(&self, needle: &str) -> Option<String> {
+    pub fn last_log_line_with(&self, needle: &str) -> Option<String> {
         let log = fs::read_to_string(self.directory.join("log")).ok()?;
         log.lines().rev().find(|line| line.contains(needle)).map(|line| line.trim().to_owned())
     }
@@ -186,26 +192,32 @@ pub(crate) fn configure_ssh(mut ssh: process::Command, config: &Path, log: &Path
     ssh
 }
 
-fn silent(target: &Target) -> RemoteError {
+fn login_timeout(target: &Target) -> RemoteError {
     RemoteError::ConnectTimeout { host: target.name.clone(), address: target.endpoint(), after: LOGIN_DEADLINE }
 }
 
 /// Why ssh did not reach `target`, from its log, and from what the jump host's connection logged since then: only that
 /// hears why nobody answers beyond.
-pub(crate) fn failure(target: &Target, log: &str, through: Option<(&Shared, u64)>, waited: Duration) -> RemoteError {
-    let failed = classify::connect_failure(target, log, waited);
-    match (through, &failed, &target.via) {
+pub(crate) fn connect_error(
+    target: &Target,
+    log: &str,
+    jump_log: Option<(&SharedConnection, u64)>,
+    connect_timeout: Duration,
+) -> RemoteError {
+    let error = classify::connect_failure(target, log, connect_timeout);
+    match (jump_log, &error, &target.via) {
         (Some((jump, _)), RemoteError::NotSsh { .. } | RemoteError::ConnectTimeout { .. }, Some(via))
-            if !jump.0.usable() =>
+            if !jump.0.is_usable() =>
         {
-            let (host, what) = (via.name.clone(), format!("forwarding to {}", target.name));
-            let broken = RemoteError::Broken { host, what, detail: "the ssh process exited".into() };
-            broken.on_the_way(&target.name, &via.name)
+            let (host, action) = (via.name.clone(), format!("forwarding to {}", target.name));
+            let broken = RemoteError::ConnectionLost { host, action, detail: "the ssh process exited".into() };
+            broken.via_jump_host(&target.name, &via.name)
         }
-        (Some((jump, begun)), RemoteError::NotSsh { .. }, _) => {
-            classify::beyond(target, &jump.0.refusals_since(begun), waited).unwrap_or(failed)
+        (Some((jump, log_offset)), RemoteError::NotSsh { .. }, _) => {
+            classify::jump_channel_failure(target, &jump.0.channel_errors_since(log_offset), connect_timeout)
+                .unwrap_or(error)
         }
-        _ => failed,
+        _ => error,
     }
 }
 
@@ -225,7 +237,7 @@ mod tests {
     use quorate_domain::{HostId, host::Elevation};
 
     #[tokio::test]
-    async fn logins_with_the_same_key_read_files_of_their_own() {
+    async fn logins_with_the_same_key_use_separate_key_files() {
         let dir = tempfile::Builder::new().prefix("q").tempdir_in("/tmp").expect("a directory");
         let own = ConsoleKey::generate("own").expect("a key");
         let pool = HostPool::new(&dir.path().join("run"), &own).await.expect("a pool");
@@ -242,12 +254,12 @@ mod tests {
             sudo_password: None,
             via: None,
         };
-        let places = pool.places();
+        let runtime = pool.runtime();
         for _ in 0..2 {
-            let at = places.directory("m").expect("a directory");
-            let (agent, file) = places.login(&target, at.path()).await.expect("a login");
+            let dir = runtime.temp_dir("m").expect("a directory");
+            let (agent, file) = runtime.prepare_login(&target, dir.path()).await.expect("a login");
             let file = file.expect("the key alone");
-            assert_eq!((&agent, file.parent()), (&places.agent, Some(at.path())));
+            assert_eq!((&agent, file.parent()), (&runtime.agent, Some(dir.path())));
             assert_eq!(fs::read_to_string(&file).expect("written"), format!("{}\n", shared.public_line()));
         }
     }

@@ -38,7 +38,7 @@ pub async fn measure(host: &Host, dir: &str) -> Result<Option<DiskLatency>, Remo
     if text.trim() == "etcd" {
         return Ok(None);
     }
-    parse(&text, WRITES, dir).map(Some).ok_or_else(|| host.garbled("the disk probe", &text))
+    parse(&text, WRITES, dir).map(Some).ok_or_else(|| host.unexpected_output("the disk probe", &text))
 }
 
 /// Lines of dd: `2048 bytes (2.0 kB, 2.0 KiB) copied, 0.000123 s, 16.7 MB/s`.
@@ -52,11 +52,11 @@ fn parse(text: &str, writes: u32, dir: &str) -> Option<DiskLatency> {
         return None;
     }
     // A cast of a float saturates, which is right for an absurdly slow disk.
-    let whole = |value: f64| value.round() as u32;
+    let round = |value: f64| value.round() as u32;
     let mean = micros.iter().sum::<f64>() / f64::from(writes);
     Some(DiskLatency {
-        mean_micros: whole(mean),
-        max_micros: whole(micros.iter().fold(0.0, |a: f64, b| a.max(*b))),
+        mean_micros: round(mean),
+        max_micros: round(micros.iter().fold(0.0, |a: f64, b| a.max(*b))),
         writes,
         dir: dir.to_owned(),
     })
@@ -68,16 +68,16 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn dd_lines_become_mean_and_worst() {
+    fn calculates_mean_and_max_from_dd_output() {
         let text = "2048 bytes (2.0 kB, 2.0 KiB) copied, 0.001 s, 2 MB/s\n2048 bytes copied, 3e-03 s, 1 MB/s\n";
-        let wanted = DiskLatency { mean_micros: 2000, max_micros: 3000, writes: 2, dir: "/srv/etcd".into() };
-        assert_eq!(parse(text, 2, "/srv/etcd"), Some(wanted));
+        let expected = DiskLatency { mean_micros: 2000, max_micros: 3000, writes: 2, dir: "/srv/etcd".into() };
+        assert_eq!(parse(text, 2, "/srv/etcd"), Some(expected));
         assert_eq!(parse(text, 3, "/srv/etcd"), None);
     }
 
     proptest! {
         #[test]
-        fn any_answer_is_survived(text in ".{0,200}", writes in 0u32..4) {
+        fn arbitrary_output_does_not_panic(text in ".{0,200}", writes in 0u32..4) {
             let _ = parse(&text, writes, "/");
         }
     }

@@ -17,14 +17,14 @@ pub enum RemoteError {
         address: String,
     },
     /// The name does not resolve.
-    #[error("{host}: the name {address} does not resolve on {on}; check the name, or use an IP address")]
+    #[error("{host}: the name {address} does not resolve on {resolved_on}; check the name, or use an IP address")]
     UnknownName {
         /// Host.
         host: String,
         /// The name.
         address: String,
         /// Who asked: the console, or the host on the way.
-        on: String,
+        resolved_on: String,
     },
     /// Nothing listens on the SSH port.
     #[error("{host}: {address} refused the connection; check the port and that sshd is running")]
@@ -56,32 +56,32 @@ pub enum RemoteError {
         detail: String,
     },
     /// The host that it is reached through cannot be passed.
-    #[error("{host}: cannot connect through the jump host {jump}. {why}")]
+    #[error("{host}: cannot connect through the jump host {jump}. {cause}")]
     Jump {
         /// Host.
         host: String,
         /// The host on the way.
         jump: String,
         /// What went wrong there; itself a `Jump` when that host is reached through another.
-        why: Box<RemoteError>,
+        cause: Box<RemoteError>,
     },
     /// The key is not accepted for this login.
-    #[error("{host}: permission denied for {user} with {with}; add the key to that user's authorized_keys")]
+    #[error("{host}: permission denied for {user} with {credential}; add the key to that user's authorized_keys")]
     AuthRefused {
         /// Host.
         host: String,
         /// Login.
         user: String,
         /// The key in words.
-        with: String,
+        credential: String,
     },
     /// The agent that holds the keys does not answer.
-    #[error("{host}: {why}; start the agent on the console's machine, or choose another SSH key for this host")]
+    #[error("{host}: {reason}; start the agent on the console's machine, or choose another SSH key for this host")]
     NoAgent {
         /// Host.
         host: String,
         /// Which one, and how it fails.
-        why: String,
+        reason: String,
     },
     /// The password that was typed is not the login's.
     #[error("{host}: {user} cannot log in with this password")]
@@ -95,7 +95,7 @@ pub enum RemoteError {
     #[error(
         "{host}: sshd does not allow password authentication for {user} (only {methods}); install the key manually"
     )]
-    PasswordNotTaken {
+    PasswordAuthDisabled {
         /// Host.
         host: String,
         /// Login.
@@ -115,12 +115,12 @@ pub enum RemoteError {
         offered: Vec<HostKey>,
     },
     /// The host shows a certificate that does not hold.
-    #[error("{host}: {why}")]
+    #[error("{host}: {reason}")]
     Certificate {
         /// Host.
         host: String,
         /// Why not, and what to do.
-        why: String,
+        reason: String,
     },
     /// No key of this host is pinned.
     #[error("{host}: the host key is not trusted yet; verify the fingerprint on the host, then trust the key")]
@@ -162,7 +162,7 @@ pub enum RemoteError {
         "{host}: sudo requires a terminal for {user} (requiretty); install the program script (util-linux) on the \
          host, or add the line “Defaults:{user} !requiretty” to a file in /etc/sudoers.d"
     )]
-    SudoWantsTerminal {
+    SudoRequiresTty {
         /// Host.
         host: String,
         /// Login.
@@ -170,7 +170,7 @@ pub enum RemoteError {
     },
     /// The login's shell runs nothing.
     #[error(
-        "{host}: the user {user} cannot run commands ({said}); set a login shell (usermod -s /bin/sh {user}) \
+        "{host}: the user {user} cannot run commands ({output}); set a login shell (usermod -s /bin/sh {user}) \
          or use another user. The host can still be used as a jump host"
     )]
     NoShell {
@@ -179,25 +179,25 @@ pub enum RemoteError {
         /// Login.
         user: String,
         /// What it said instead.
-        said: String,
+        output: String,
     },
     /// The call took longer than it may; the remote process is ended by its own limit.
-    #[error("{host}: “{what}” timed out after {} s", seconds(.after))]
+    #[error("{host}: “{action}” timed out after {} s", seconds(.after))]
     Deadline {
         /// Host.
         host: String,
         /// The program or the action.
-        what: String,
+        action: String,
         /// The deadline.
         after: Duration,
     },
     /// The connection broke; whether the command ran is not known.
-    #[error("{host}: connection lost during “{what}” ({detail})")]
-    Broken {
+    #[error("{host}: connection lost during “{action}” ({detail})")]
+    ConnectionLost {
         /// Host.
         host: String,
         /// The program or the action.
-        what: String,
+        action: String,
         /// What is known about it.
         detail: String,
     },
@@ -244,33 +244,33 @@ pub enum RemoteError {
     },
     /// A job that still runs was to be cleared.
     #[error("{host}: the job {unit} is still running")]
-    JobRuns {
+    JobStillRunning {
         /// Host.
         host: String,
         /// Unit name.
         unit: String,
     },
     /// The host answered something that this version does not understand.
-    #[error("{host}: cannot parse the output of {what}: {detail}")]
-    Garbled {
+    #[error("{host}: cannot parse the output of {command}: {detail}")]
+    UnexpectedOutput {
         /// Host.
         host: String,
         /// Which probe.
-        what: String,
+        command: String,
         /// What is wrong with it.
         detail: String,
     },
     /// The caller asked for something that cannot be done (a NUL byte in an argument, a bad unit name).
-    #[error("{what}")]
+    #[error("{message}")]
     Invalid {
         /// What and why.
-        what: String,
+        message: String,
     },
     /// The console's own machine failed: a directory, a socket, the ssh program.
-    #[error("on the console: {what}: {source}")]
+    #[error("on the console: {action}: {source}")]
     Local {
         /// What was tried.
-        what: String,
+        action: String,
         /// Why not.
         #[source]
         source: Arc<io::Error>,
@@ -305,7 +305,7 @@ pub enum RemoteError {
 
 impl RemoteError {
     /// Whether the host could not be spoken to at all (as opposed to: it answered, and said no).
-    pub fn unreachable(&self) -> bool {
+    pub fn is_unreachable(&self) -> bool {
         matches!(
             self,
             Self::NoRoute { .. }
@@ -314,56 +314,56 @@ impl RemoteError {
                 | Self::ConnectTimeout { .. }
                 | Self::NotSsh { .. }
                 | Self::Deadline { .. }
-                | Self::Broken { .. }
+                | Self::ConnectionLost { .. }
                 | Self::Jump { .. }
         )
     }
 
     /// Whether the same call may go well later without anybody changing anything.
-    pub fn transient(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
-            Self::Jump { why, .. } => why.transient(),
-            _ => self.unreachable() && !matches!(self, Self::UnknownName { .. }),
+            Self::Jump { cause, .. } => cause.is_transient(),
+            _ => self.is_unreachable() && !matches!(self, Self::UnknownName { .. }),
         }
     }
 
     /// Whether root alone is what was refused.
-    pub fn no_root(&self) -> bool {
+    pub fn is_sudo_failure(&self) -> bool {
         matches!(
             self,
             Self::SudoRefused { .. }
                 | Self::SudoPasswordMissing { .. }
                 | Self::SudoPasswordWrong { .. }
-                | Self::SudoWantsTerminal { .. }
+                | Self::SudoRequiresTty { .. }
         )
     }
 
     /// Whether the host, or one on the way to it, shows another key than the pinned one.
-    pub fn key_changed(&self) -> bool {
+    pub fn is_host_key_changed(&self) -> bool {
         match self {
-            Self::Jump { why, .. } => why.key_changed(),
+            Self::Jump { cause, .. } => cause.is_host_key_changed(),
             _ => matches!(self, Self::HostKeyChanged { .. }),
         }
     }
 
     /// What happened, for a place that names `host` already.
-    pub fn beside(&self, host: &str) -> String {
-        beside(host, self.to_string())
+    pub fn message_without_host(&self, host: &str) -> String {
+        strip_host_prefix(host, self.to_string())
     }
 
     /// What befell `jump` on the way to `host`.
-    pub(crate) fn on_the_way(self, host: &str, jump: &str) -> Self {
-        Self::Jump { host: host.to_owned(), jump: jump.to_owned(), why: Box::new(self) }
+    pub(crate) fn via_jump_host(self, host: &str, jump: &str) -> Self {
+        Self::Jump { host: host.to_owned(), jump: jump.to_owned(), cause: Box::new(self) }
     }
 
-    pub(crate) fn local(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
-        let what = what.into();
-        move |source| Self::Local { what, source: Arc::new(source) }
+    pub(crate) fn local(action: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
+        let action = action.into();
+        move |source| Self::Local { action, source: Arc::new(source) }
     }
 }
 
 /// What an error says, for a place that names `host` already.
-pub fn beside(host: &str, text: String) -> String {
+pub fn strip_host_prefix(host: &str, text: String) -> String {
     text.strip_prefix(&format!("{host}: ")).map(str::to_owned).unwrap_or(text)
 }
 
@@ -381,29 +381,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_read_as_sentences() {
+    fn formats_timeout_and_exit_status_messages() {
         let error =
-            RemoteError::Deadline { host: "lab1".into(), what: "sleep".into(), after: Duration::from_millis(1500) };
+            RemoteError::Deadline { host: "lab1".into(), action: "sleep".into(), after: Duration::from_millis(1500) };
         assert_eq!(error.to_string(), "lab1: “sleep” timed out after 1.5 s");
         let error =
             RemoteError::CommandFailed { host: "lab1".into(), argv0: "false".into(), status: 1, stderr: String::new() };
         assert_eq!(error.to_string(), "lab1: false exited with status 1");
-        assert!(!error.unreachable());
+        assert!(!error.is_unreachable());
     }
 
     #[test]
-    fn a_way_that_fails_says_which_host_on_it_and_what_to_do_there() {
-        let refused =
-            RemoteError::AuthRefused { host: "bastion".into(), user: "ops".into(), with: "the console's key".into() };
-        let error = refused.on_the_way("inner", "bastion").on_the_way("db1", "inner");
+    fn jump_error_names_each_host_and_the_remedy() {
+        let refused = RemoteError::AuthRefused {
+            host: "bastion".into(),
+            user: "ops".into(),
+            credential: "the console's key".into(),
+        };
+        let error = refused.via_jump_host("inner", "bastion").via_jump_host("db1", "inner");
         assert_eq!(
             error.to_string(),
             "db1: cannot connect through the jump host inner. inner: cannot connect through the jump host \
              bastion. bastion: permission denied for ops with the console's key; add the key to that user's \
              authorized_keys"
         );
-        assert!(error.unreachable() && !error.transient() && !error.key_changed());
+        assert!(error.is_unreachable() && !error.is_transient() && !error.is_host_key_changed());
         let changed = RemoteError::HostKeyChanged { host: "bastion".into(), offered: vec![] };
-        assert!(changed.on_the_way("db1", "bastion").key_changed());
+        assert!(changed.via_jump_host("db1", "bastion").is_host_key_changed());
     }
 }

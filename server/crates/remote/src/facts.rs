@@ -3,7 +3,7 @@
 
 mod parse;
 
-pub use parse::{Moment, parse};
+pub use parse::{ClockSample, parse};
 
 use crate::{command::Command, error::RemoteError, host::Host};
 use quorate_domain::{Timestamp, host::HostFacts, install::Footprint};
@@ -34,23 +34,23 @@ pub async fn gather_for(
 ) -> Result<HostFacts, RemoteError> {
     let started = Instant::now();
     host.connect().await?;
-    let asked = Instant::now();
+    let sent_at = Instant::now();
     let clock = host.run_ok(Command::new(["date", "+%s%N"]).deadline(DEADLINE)).await?;
     // The host read its clock somewhere between question and answer: half the round trip is the best guess.
-    let half = asked.elapsed() / 2;
-    let moment = Moment {
-        now,
-        since_now: asked.duration_since(started) + half,
-        give_or_take: half,
+    let half_round_trip = sent_at.elapsed() / 2;
+    let clock_sample = ClockSample {
+        started_at: now,
+        elapsed: sent_at.duration_since(started) + half_round_trip,
+        uncertainty: half_round_trip,
         host_nanos: clock.text().trim().parse().ok(),
     };
     let Footprint { data_dir, bin_dir, unit, user, .. } = footprint.clone();
     let mut args = vec!["/bin/sh".to_owned(), "-s".into(), "--".into(), data_dir, bin_dir, unit, user];
     args.extend(ports.iter().map(u16::to_string));
-    let probe = Command::new(args).stdin(PROBE).deadline(DEADLINE).cap(2 << 20);
+    let probe = Command::new(args).stdin(PROBE).deadline(DEADLINE).output_limit(2 << 20);
     let output = match host.run_ok(probe.clone().root()).await {
-        Err(error) if error.no_root() => host.run_ok(probe).await?,
+        Err(error) if error.is_sudo_failure() => host.run_ok(probe).await?,
         other => other?,
     };
-    parse(&output.text(), moment).map_err(|detail| host.garbled("the host probe", &detail))
+    parse(&output.text(), clock_sample).map_err(|detail| host.unexpected_output("the host probe", &detail))
 }

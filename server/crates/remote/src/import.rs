@@ -4,12 +4,12 @@
 
 use crate::{
     agent::Agent,
-    askpass::{Askpass, is_line},
+    askpass::{Askpass, is_single_line},
     error::RemoteError,
     key::ConsoleKey,
     pool::HostPool,
 };
-use quorate_domain::ssh_key::PublicHalf;
+use quorate_domain::ssh_key::SshPublicKey;
 use secrecy::{ExposeSecret, SecretString};
 use ssh_agent_lib::{
     agent::Session,
@@ -35,7 +35,7 @@ const AGENT_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Why a key was not taken.
 #[derive(Debug, thiserror::Error)]
-pub enum ImportError {
+pub enum KeyImportError {
     /// It is protected, and no passphrase was given.
     #[error("This key is protected by a passphrase; enter the passphrase")]
     PassphraseMissing,
@@ -55,10 +55,10 @@ pub enum ImportError {
 
 /// Takes one key.
 #[derive(Clone, Default)]
-struct Taker(Arc<Mutex<Option<KeypairData>>>);
+struct KeyReceiver(Arc<Mutex<Option<KeypairData>>>);
 
 #[async_trait]
-impl Session for Taker {
+impl Session for KeyReceiver {
     async fn request_identities(&mut self) -> Result<Vec<Identity>, AgentError> {
         Ok(Vec::new())
     }
@@ -79,52 +79,52 @@ impl HostPool {
     ///
     /// # Errors
     /// What is wrong with the key or its passphrase.
-    pub async fn open_key(
+    pub async fn import_key(
         &self,
         text: &SecretString,
         passphrase: Option<&SecretString>,
         comment: &str,
-    ) -> Result<ConsoleKey, ImportError> {
+    ) -> Result<ConsoleKey, KeyImportError> {
         if !text.expose_secret().contains("PRIVATE KEY-----") {
             let detail = "This is not a private key: paste the entire file, from the BEGIN line to the END line".into();
-            return Err(ImportError::Unreadable { detail });
+            return Err(KeyImportError::Unreadable { detail });
         }
-        if passphrase.is_some_and(|passphrase| !is_line(passphrase)) {
-            return Err(ImportError::PassphraseWrong);
+        if passphrase.is_some_and(|passphrase| !is_single_line(passphrase)) {
+            return Err(KeyImportError::PassphraseWrong);
         }
-        let directory = self.places().directory("i")?;
-        let (socket, taker) = (directory.path().join("agent"), Taker::default());
-        let _agent = Agent::serve(&socket, taker.clone())?;
-        let answer = Askpass::offer(directory.path(), passphrase.unwrap_or(&SecretString::from(""))).await?;
-        let mut program = answer.command("ssh-add");
+        let directory = self.runtime().temp_dir("i")?;
+        let (socket, receiver) = (directory.path().join("agent"), KeyReceiver::default());
+        let _agent = Agent::serve(&socket, receiver.clone())?;
+        let askpass = Askpass::offer(directory.path(), passphrase.unwrap_or(&SecretString::from(""))).await?;
+        let mut program = askpass.command("ssh-add");
         program.args(["-q", "-"]).env("SSH_AUTH_SOCK", &socket).env("LC_ALL", "C").kill_on_drop(true);
-        let said = feed(program, text).await?;
-        let taken = taker.0.lock().unwrap_or_else(PoisonError::into_inner).take();
-        match taken {
+        let stderr = run_ssh_add(program, text).await?;
+        let received = receiver.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        match received {
             Some(data) => ConsoleKey::from_data(data, comment).map_err(|error| match error {
-                RemoteError::Key { detail } => ImportError::Unreadable { detail },
-                error => ImportError::Local(error),
+                RemoteError::Key { detail } => KeyImportError::Unreadable { detail },
+                error => KeyImportError::Local(error),
             }),
-            None if answer.asked() && passphrase.is_none() => Err(ImportError::PassphraseMissing),
-            None if answer.asked() => Err(ImportError::PassphraseWrong),
+            None if askpass.was_prompted() && passphrase.is_none() => Err(KeyImportError::PassphraseMissing),
+            None if askpass.was_prompted() => Err(KeyImportError::PassphraseWrong),
             None => {
-                let why = said.trim().rsplit(": ").next().unwrap_or_default().to_owned();
-                Err(ImportError::Unreadable { detail: format!("ssh cannot read this private key ({why})") })
+                let reason = stderr.trim().rsplit(": ").next().unwrap_or_default().to_owned();
+                Err(KeyImportError::Unreadable { detail: format!("ssh cannot read this private key ({reason})") })
             }
         }
     }
 
     /// Forgets an imported key; hosts that were entered with it are entered no more.
-    pub fn drop_key(&self, fingerprint: &str) {
+    pub fn remove_key(&self, fingerprint: &str) {
         self.keyring().remove(fingerprint);
     }
 }
 
 /// Runs ssh-add with the key as its input; what it said.
-async fn feed(mut program: process::Command, text: &SecretString) -> Result<String, RemoteError> {
-    let local = || RemoteError::local("cannot run ssh-add (package openssh-client)");
+async fn run_ssh_add(mut program: process::Command, text: &SecretString) -> Result<String, RemoteError> {
+    let local_error = || RemoteError::local("cannot run ssh-add (package openssh-client)");
     program.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
-    let mut child = program.spawn().map_err(local())?;
+    let mut child = program.spawn().map_err(local_error())?;
     let mut stdin = child.stdin.take();
     let work = async {
         if let Some(stdin) = &mut stdin {
@@ -136,8 +136,8 @@ async fn feed(mut program: process::Command, text: &SecretString) -> Result<Stri
         child.wait_with_output().await
     };
     match timeout(DEADLINE, work).await {
-        Ok(output) => Ok(String::from_utf8_lossy(&output.map_err(local())?.stderr).into_owned()),
-        Err(_) => Err(local()(io::Error::other("timed out"))),
+        Ok(output) => Ok(String::from_utf8_lossy(&output.map_err(local_error())?.stderr).into_owned()),
+        Err(_) => Err(local_error()(io::Error::other("timed out"))),
     }
 }
 
@@ -145,18 +145,20 @@ async fn feed(mut program: process::Command, text: &SecretString) -> Result<Stri
 ///
 /// # Errors
 /// In words: nobody answers there, or not as an agent.
-pub async fn agent_offers(socket: &Path) -> Result<Vec<PublicHalf>, String> {
-    let asked = async {
+pub async fn list_agent_keys(socket: &Path) -> Result<Vec<SshPublicKey>, String> {
+    let request = async {
         let stream = UnixStream::connect(socket).await.map_err(|error| error.to_string())?;
         Client::new(stream).request_identities().await.map_err(|error| error.to_string())
     };
-    let identities = timeout(AGENT_DEADLINE, asked).await.map_err(|_| "timed out".to_owned()).and_then(|asked| asked);
-    let identities = identities.map_err(|why| format!("cannot reach the SSH agent at {} ({why})", socket.display()))?;
-    let half = |identity: Identity| {
+    let identities =
+        timeout(AGENT_DEADLINE, request).await.map_err(|_| "timed out".to_owned()).and_then(|result| result);
+    let identities =
+        identities.map_err(|reason| format!("cannot reach the SSH agent at {} ({reason})", socket.display()))?;
+    let to_public_key = |identity: Identity| {
         let key = PublicKey::new(identity.credential.key_data().clone(), identity.comment);
-        Some(PublicHalf { fingerprint: key.fingerprint(HashAlg::Sha256).to_string(), line: key.to_openssh().ok()? })
+        Some(SshPublicKey { fingerprint: key.fingerprint(HashAlg::Sha256).to_string(), line: key.to_openssh().ok()? })
     };
-    Ok(identities.into_iter().filter_map(half).collect())
+    Ok(identities.into_iter().filter_map(to_public_key).collect())
 }
 
 impl ConsoleKey {
@@ -197,73 +199,73 @@ mod tests {
     }
 
     /// A key as ssh-keygen makes it: the private file, and the public line's algorithm and key.
-    fn made(dir: &TempDir, name: &str, how: &[&str], passphrase: &str) -> (SecretString, String) {
+    fn generate_key(dir: &TempDir, name: &str, args: &[&str], passphrase: &str) -> (SecretString, String) {
         let file = dir.path().join(name);
-        let made = Command::new("ssh-keygen").args(["-q", "-N", passphrase, "-f"]).arg(&file).args(how).status();
-        assert!(made.expect("ssh-keygen").success());
+        let status = Command::new("ssh-keygen").args(["-q", "-N", passphrase, "-f"]).arg(&file).args(args).status();
+        assert!(status.expect("ssh-keygen").success());
         let public = fs::read_to_string(file.with_extension("pub")).expect("public");
         let public: Vec<&str> = public.split_whitespace().take(2).collect();
         (fs::read_to_string(&file).expect("private").into(), public.join(" "))
     }
 
-    const FORMS: [(&str, &[&str]); 3] = [
+    const KEY_FORMATS: [(&str, &[&str]); 3] = [
         ("ed25519", &["-t", "ed25519"]),
         ("ecdsa-pkcs8", &["-t", "ecdsa", "-m", "PKCS8"]),
         ("ecdsa-pem", &["-t", "ecdsa", "-b", "384", "-m", "PEM"]),
     ];
 
     #[tokio::test]
-    async fn keys_in_every_form_are_opened_by_their_passphrase_alone() {
+    async fn imports_every_key_format_only_with_the_right_passphrase() {
         let (dir, pool) = pool().await;
-        for (name, how) in FORMS {
-            let (plain, public) = made(&dir, &format!("{name}-plain"), how, "");
-            let key = pool.open_key(&plain, None, "build").await.expect(name);
+        for (name, args) in KEY_FORMATS {
+            let (plain, public) = generate_key(&dir, &format!("{name}-plain"), args, "");
+            let key = pool.import_key(&plain, None, "build").await.expect(name);
             assert_eq!(key.public_line(), format!("{public} build"));
-            let (private, public) = made(&dir, name, how, PASSPHRASE);
-            let key = pool.open_key(&private, Some(&PASSPHRASE.into()), "build").await.expect(name);
+            let (private, public) = generate_key(&dir, name, args, PASSPHRASE);
+            let key = pool.import_key(&private, Some(&PASSPHRASE.into()), "build").await.expect(name);
             assert_eq!(key.public_line(), format!("{public} build"));
-            let sealed = ConsoleKey::from_pem(&key.to_pem().expect("pem")).expect("again");
-            assert_eq!(sealed.public_half(), key.public_half(), "{name} survives sealing");
-            let missing = pool.open_key(&private, None, "build").await.err();
-            assert!(matches!(missing, Some(ImportError::PassphraseMissing)), "{name}: {missing:?}");
-            let wrong = pool.open_key(&private, Some(&"another".into()), "build").await.err();
-            assert!(matches!(wrong, Some(ImportError::PassphraseWrong)), "{name}: {wrong:?}");
+            let reloaded = ConsoleKey::from_pem(&key.to_pem().expect("pem")).expect("again");
+            assert_eq!(reloaded.public_key_info(), key.public_key_info(), "{name} survives sealing");
+            let missing = pool.import_key(&private, None, "build").await.err();
+            assert!(matches!(missing, Some(KeyImportError::PassphraseMissing)), "{name}: {missing:?}");
+            let wrong = pool.import_key(&private, Some(&"another".into()), "build").await.err();
+            assert!(matches!(wrong, Some(KeyImportError::PassphraseWrong)), "{name}: {wrong:?}");
         }
-        let left = fs::read_dir(dir.path().join("run/ctl")).expect("ctl").count();
-        assert_eq!(left, 0, "nothing is left of it");
+        let remaining = fs::read_dir(dir.path().join("run/ctl")).expect("ctl").count();
+        assert_eq!(remaining, 0, "nothing is left of it");
     }
 
     #[tokio::test]
-    async fn what_is_no_private_key_is_refused_in_words() {
+    async fn rejects_invalid_and_unsupported_keys_with_a_reason() {
         let (dir, pool) = pool().await;
-        let (_, public) = made(&dir, "key", &["-t", "ed25519"], "");
+        let (_, public) = generate_key(&dir, "key", &["-t", "ed25519"], "");
         let broken = "-----BEGIN OPENSSH PRIVATE KEY-----\nAAAA\n-----END OPENSSH PRIVATE KEY-----\n";
-        for (text, words) in
+        for (text, expected) in
             [(public.as_str(), "not a private key"), ("", "not a private key"), (broken, "cannot read")]
         {
-            let refused = pool.open_key(&text.into(), None, "x").await.err().expect("refused");
-            assert!(matches!(refused, ImportError::Unreadable { .. }), "{refused:?}");
-            assert!(refused.to_string().contains(words), "{refused}");
+            let refused = pool.import_key(&text.into(), None, "x").await.err().expect("refused");
+            assert!(matches!(refused, KeyImportError::Unreadable { .. }), "{refused:?}");
+            assert!(refused.to_string().contains(expected), "{refused}");
         }
-        let (rsa, _) = made(&dir, "rsa", &["-t", "rsa", "-b", "2048", "-m", "PEM"], "");
-        let refused = pool.open_key(&rsa, None, "x").await.err().expect("refused");
+        let (rsa, _) = generate_key(&dir, "rsa", &["-t", "rsa", "-b", "2048", "-m", "PEM"], "");
+        let refused = pool.import_key(&rsa, None, "x").await.err().expect("refused");
         assert!(refused.to_string().contains("use an SSH agent"), "{refused}");
     }
 
     #[tokio::test]
-    async fn an_agent_is_asked_what_it_offers() {
+    async fn lists_the_keys_of_an_agent() {
         let (dir, pool) = pool().await;
-        let own = agent_offers(&dir.path().join("run/own")).await.expect("the console's own agent");
-        assert_eq!(own, [pool.own_key().public_half(), pool.own_key().ecdsa().expect("ECDSA").public_half()]);
-        let (private, _) = made(&dir, "key", &["-t", "ed25519"], "");
-        let key = pool.open_key(&private, None, "build").await.expect("key");
+        let own = list_agent_keys(&dir.path().join("run/own")).await.expect("the console's own agent");
+        assert_eq!(own, [pool.own_key().public_key_info(), pool.own_key().ecdsa().expect("ECDSA").public_key_info()]);
+        let (private, _) = generate_key(&dir, "key", &["-t", "ed25519"], "");
+        let key = pool.import_key(&private, None, "build").await.expect("key");
         pool.keyring().add(&key);
         pool.keyring().add(&key);
-        let one = agent_offers(&dir.path().join("run/agent")).await.expect("offers");
-        assert_eq!(one, [key.public_half()]);
-        pool.drop_key(&key.fingerprint());
-        assert_eq!(agent_offers(&dir.path().join("run/agent")).await.expect("offers"), []);
-        let nobody = agent_offers(&dir.path().join("nobody")).await.expect_err("nobody");
-        assert!(nobody.starts_with("cannot reach the SSH agent at /tmp/"), "{nobody}");
+        let imported = list_agent_keys(&dir.path().join("run/agent")).await.expect("offers");
+        assert_eq!(imported, [key.public_key_info()]);
+        pool.remove_key(&key.fingerprint());
+        assert_eq!(list_agent_keys(&dir.path().join("run/agent")).await.expect("offers"), []);
+        let error = list_agent_keys(&dir.path().join("nobody")).await.expect_err("nobody");
+        assert!(error.starts_with("cannot reach the SSH agent at /tmp/"), "{error}");
     }
 }

@@ -4,9 +4,9 @@
 //! do about a lost job is decided by `observe` of its step in `operations`.
 
 use crate::{
-    command::{Command, limit},
+    command::{Command, timeout_arg},
     error::RemoteError,
-    host::{Host, Sink},
+    host::{Host, OutputSink},
     proxy,
 };
 use std::time::Duration;
@@ -31,14 +31,14 @@ pub enum StartedJob {
     /// It was started now.
     Started,
     /// It was started before, whatever became of it.
-    Already,
+    AlreadyStarted,
 }
 
 /// How a job ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JobEnd {
+pub struct JobExit {
     /// Its exit status; 124 when its deadline passed, 128 + n when signal n ended it.
-    pub rc: i32,
+    pub status: i32,
     /// The end of what it wrote, at most 64 KiB.
     pub output: Vec<u8>,
 }
@@ -51,7 +51,7 @@ pub enum JobState {
     /// It runs.
     Running,
     /// It ended.
-    Exited(JobEnd),
+    Exited(JobExit),
     /// It was started, is gone, and left no result: a reboot or a kill. Never start it again without looking.
     Lost,
 }
@@ -71,7 +71,7 @@ macro_rules! job_script {
 /// $1 unit, $2 seconds, $3 `true` if the input sets variables, then the command.
 /// The unit's own command line holds no argument of the job: systemd would
 /// expand `$` in them.
-const START: &str = job_script!(
+const START_SCRIPT: &str = job_script!(
     r#"set -eu
 umask 077
 unit=$1 limit=$2 variables=$3
@@ -101,7 +101,7 @@ echo started
 );
 
 /// $1 unit. First line: the state; then the end of the output.
-const STATE: &str = job_script!(
+const STATE_SCRIPT: &str = job_script!(
     r#"[ -d "$base" ] || { echo absent; exit 0; }
 exec 9>"$base/.lock"
 flock -s 9
@@ -120,7 +120,7 @@ exit 0
 );
 
 /// $1 unit, $2 bytes seen. Copies the output as it grows; the last line of stderr is the state.
-const FOLLOW: &str = job_script!(
+const FOLLOW_SCRIPT: &str = job_script!(
     r#"seen=$2 n=0
 [ -d "$dir" ] || { echo absent >&2; exit 0; }
 while :; do
@@ -149,7 +149,7 @@ done
 );
 
 /// $1 unit
-const CLEAR: &str = job_script!(
+const CLEAR_SCRIPT: &str = job_script!(
     r#"[ -d "$base" ] || exit 0
 exec 9>"$base/.lock"
 flock 9
@@ -167,12 +167,12 @@ done
 rm -rf -- "$base/$1"
 "#
 );
-const RUNS: i32 = 45;
+const STILL_RUNNING_STATUS: i32 = 45;
 
 /// How long a host may be out of reach before waiting for its job is given up.
-const SILENCE: Duration = Duration::from_secs(60);
+const MAX_UNREACHABLE_TIME: Duration = Duration::from_secs(60);
 /// How long one `FOLLOW` lasts before it is asked for again.
-const SLICE: Duration = Duration::from_secs(300);
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Host {
     /// Starts a job unless it was started before.
@@ -181,19 +181,19 @@ impl Host {
     /// As `run_ok`. After `Deadline` or `Broken` it may or may not have been started: ask `job`.
     pub async fn start_job(&self, job: &JobSpec) -> Result<StartedJob, RemoteError> {
         check_unit(&job.unit)?;
-        let limit = limit(job.deadline);
+        let limit = timeout_arg(job.deadline);
         let mut exports = String::new();
         if job.use_proxy {
             exports = proxy::exports(&self.run_ok(Command::new(["env", "-0"])).await?.text());
         }
         let mut args = vec![job.unit.as_str(), &limit, if exports.is_empty() { "false" } else { "true" }];
         args.extend(job.argv.iter().map(String::as_str));
-        let start = Command::script(START, &args).root();
+        let start = Command::script(START_SCRIPT, &args).root();
         let output = self.run_ok(if exports.is_empty() { start } else { start.stdin(exports) }).await?;
         match output.text().trim() {
             "started" => Ok(StartedJob::Started),
-            "already" => Ok(StartedJob::Already),
-            other => Err(self.garbled("the job start script", other)),
+            "already" => Ok(StartedJob::AlreadyStarted),
+            other => Err(self.unexpected_output("the job start script", other)),
         }
     }
 
@@ -201,15 +201,15 @@ impl Host {
     ///
     /// # Errors
     /// As `run_ok`.
-    pub async fn job(&self, unit: &str) -> Result<JobState, RemoteError> {
+    pub async fn job_state(&self, unit: &str) -> Result<JobState, RemoteError> {
         check_unit(unit)?;
-        let output = self.run_ok(Command::script(STATE, &[unit]).root()).await?;
+        let output = self.run_ok(Command::script(STATE_SCRIPT, &[unit]).root()).await?;
         let (state, rest) = match output.stdout.iter().position(|&b| b == b'\n') {
-            Some(at) => (&output.stdout[..at], &output.stdout[at + 1..]),
+            Some(newline) => (&output.stdout[..newline], &output.stdout[newline + 1..]),
             None => (output.stdout.as_slice(), &[][..]),
         };
         let state = String::from_utf8_lossy(state);
-        parse_state(&state, rest.to_vec()).ok_or_else(|| self.garbled("the job status script", &state))
+        parse_state(&state, rest.to_vec()).ok_or_else(|| self.unexpected_output("the job status script", &state))
     }
 
     /// Follows the job until it ends or `deadline` passes (then `Running`); `on_output` hears all it writes, from
@@ -218,37 +218,43 @@ impl Host {
     /// # Errors
     /// The last failure if the host cannot be reached for a minute, or when the deadline passes; others as `run`. Cancelling stops
     /// the following, not the job.
-    pub async fn wait_job(&self, unit: &str, deadline: Duration, on_output: Sink<'_>) -> Result<JobState, RemoteError> {
+    pub async fn wait_job(
+        &self,
+        unit: &str,
+        deadline: Duration,
+        on_output: OutputSink<'_>,
+    ) -> Result<JobState, RemoteError> {
         check_unit(unit)?;
         let until = Instant::now() + deadline;
-        let mut seen = 0u64;
-        let (mut failure, mut silent) = (None, None);
+        let mut bytes_read = 0u64;
+        let (mut failure, mut unreachable_at) = (None, None);
         loop {
-            let left = until.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+            let remaining = until.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 return failure.map_or(Ok(JobState::Running), Err);
             }
-            let (asked, from) = (Instant::now(), seen.to_string());
-            let follow = Command::script(FOLLOW, &[unit, &from]).root().deadline(left.min(SLICE));
-            let mut count = |bytes: &[u8]| {
-                seen += bytes.len() as u64;
+            let (sent_at, from) = (Instant::now(), bytes_read.to_string());
+            let follow = Command::script(FOLLOW_SCRIPT, &[unit, &from]).root().deadline(remaining.min(FOLLOW_TIMEOUT));
+            let mut count_and_forward = |bytes: &[u8]| {
+                bytes_read += bytes.len() as u64;
                 on_output(bytes);
             };
-            match self.run_streaming(follow, &mut count).await {
+            match self.run_streaming(follow, &mut count_and_forward).await {
                 Ok(output) => {
                     let text = output.error_text();
                     let state = text.lines().last().unwrap_or_default();
-                    return parse_state(state, Vec::new()).ok_or_else(|| self.garbled("the job wait script", &text));
+                    return parse_state(state, Vec::new())
+                        .ok_or_else(|| self.unexpected_output("the job wait script", &text));
                 }
-                Err(RemoteError::Deadline { .. }) => (failure, silent) = (None, None),
-                Err(error) if error.transient() => {
+                Err(RemoteError::Deadline { .. }) => (failure, unreachable_at) = (None, None),
+                Err(error) if error.is_transient() => {
                     // The job goes on by itself; who waits for it had better know that nobody hears of it.
-                    let since = silent_since(silent, asked, Instant::now());
-                    if since.elapsed() >= SILENCE {
+                    let since = unreachable_since(unreachable_at, sent_at, Instant::now());
+                    if since.elapsed() >= MAX_UNREACHABLE_TIME {
                         return Err(error);
                     }
-                    (failure, silent) = (Some(error), Some(since));
-                    sleep(left.min(Duration::from_millis(500))).await;
+                    (failure, unreachable_at) = (Some(error), Some(since));
+                    sleep(remaining.min(Duration::from_millis(500))).await;
                 }
                 Err(error) => return Err(error),
             }
@@ -261,23 +267,23 @@ impl Host {
     /// `JobRuns`; others as `run_ok`.
     pub async fn clear_job(&self, unit: &str) -> Result<(), RemoteError> {
         check_unit(unit)?;
-        let output = self.run(Command::script(CLEAR, &[unit]).root()).await?;
-        if output.status == RUNS {
-            return Err(RemoteError::JobRuns { host: self.name().to_owned(), unit: unit.to_owned() });
+        let output = self.run(Command::script(CLEAR_SCRIPT, &[unit]).root()).await?;
+        if output.status == STILL_RUNNING_STATUS {
+            return Err(RemoteError::JobStillRunning { host: self.name().to_owned(), unit: unit.to_owned() });
         }
         self.expect_success(output, "rm", "/var/lib/quorate-host/jobs").map(|_| ())
     }
 
-    pub(crate) fn garbled(&self, what: &str, detail: &str) -> RemoteError {
+    pub(crate) fn unexpected_output(&self, command: &str, detail: &str) -> RemoteError {
         let detail = detail.chars().take(200).collect();
-        RemoteError::Garbled { host: self.name().to_owned(), what: what.to_owned(), detail }
+        RemoteError::UnexpectedOutput { host: self.name().to_owned(), command: command.to_owned(), detail }
     }
 }
 
 /// Since when a host is silent, when a call that began at `asked` failed `now`; `before`: since when it was before that call.
-fn silent_since(before: Option<Instant>, asked: Instant, now: Instant) -> Instant {
+fn unreachable_since(before: Option<Instant>, sent_at: Instant, now: Instant) -> Instant {
     // No login takes so long: what did had reached the host, and broke only now.
-    before.filter(|_| now.duration_since(asked) < SILENCE).unwrap_or(now)
+    before.filter(|_| now.duration_since(sent_at) < MAX_UNREACHABLE_TIME).unwrap_or(now)
 }
 
 fn check_unit(unit: &str) -> Result<(), RemoteError> {
@@ -285,7 +291,7 @@ fn check_unit(unit: &str) -> Result<(), RemoteError> {
     if (1..=120).contains(&unit.len()) && unit.chars().all(plain) && !unit.starts_with('-') {
         return Ok(());
     }
-    Err(RemoteError::Invalid { what: format!("invalid job name “{unit}”: use a-z, 0-9 and -") })
+    Err(RemoteError::Invalid { message: format!("invalid job name “{unit}”: use a-z, 0-9 and -") })
 }
 
 fn parse_state(line: &str, output: Vec<u8>) -> Option<JobState> {
@@ -298,7 +304,7 @@ fn parse_state(line: &str, output: Vec<u8>) -> Option<JobState> {
             "lost" => Some(JobState::Lost),
             _ => None,
         },
-        Some(("exited", rc)) => Some(JobState::Exited(JobEnd { rc: rc.trim().parse().ok()?, output })),
+        Some(("exited", status)) => Some(JobState::Exited(JobExit { status: status.trim().parse().ok()?, output })),
         Some(_) => None,
     }
 }
@@ -313,22 +319,22 @@ mod tests {
         assert_eq!(parse_state("absent", vec![]), Some(JobState::Absent));
         assert_eq!(parse_state("running\n", vec![]), Some(JobState::Running));
         assert_eq!(parse_state("lost", vec![]), Some(JobState::Lost));
-        let end = JobEnd { rc: 124, output: b"x".to_vec() };
+        let end = JobExit { status: 124, output: b"x".to_vec() };
         assert_eq!(parse_state("exited 124", b"x".to_vec()), Some(JobState::Exited(end)));
         assert_eq!(parse_state("exited ", vec![]), Some(JobState::Lost), "an empty result is none");
-        assert_eq!(parse_state("exited 022", vec![]), Some(JobState::Exited(JobEnd { rc: 22, output: vec![] })));
+        assert_eq!(parse_state("exited 022", vec![]), Some(JobState::Exited(JobExit { status: 22, output: vec![] })));
         for bad in ["", "exited x", "running late"] {
             assert_eq!(parse_state(bad, vec![]), None, "{bad}");
         }
     }
 
     #[test]
-    fn a_host_is_silent_since_its_connection_broke_and_not_since_it_was_asked() {
-        let asked = Instant::now();
-        let after = |seconds| asked + Duration::from_secs(seconds);
-        assert_eq!(silent_since(None, asked, after(250)), after(250), "the job was followed until then");
-        assert_eq!(silent_since(Some(after(250)), after(251), after(266)), after(250), "nobody answered a login");
-        assert_eq!(silent_since(Some(after(250)), after(270), after(400)), after(400), "it was back meanwhile");
+    fn host_is_unreachable_since_the_connection_failed() {
+        let sent_at = Instant::now();
+        let after = |seconds| sent_at + Duration::from_secs(seconds);
+        assert_eq!(unreachable_since(None, sent_at, after(250)), after(250), "the job was followed until then");
+        assert_eq!(unreachable_since(Some(after(250)), after(251), after(266)), after(250), "nobody answered a login");
+        assert_eq!(unreachable_since(Some(after(250)), after(270), after(400)), after(400), "it was back meanwhile");
     }
 
     #[test]
@@ -341,7 +347,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_state_line_is_survived(line in ".{0,80}") {
+        fn arbitrary_state_line_does_not_panic(line in ".{0,80}") {
             let _ = parse_state(&line, Vec::new());
         }
     }

@@ -2,7 +2,7 @@
 //! `SecretString` for sealing; signing happens in `agent`, opening what a person brings in `import`.
 
 use crate::error::RemoteError;
-use quorate_domain::{host, ssh_key::PublicHalf};
+use quorate_domain::{host, ssh_key::SshPublicKey};
 use rand::RngCore;
 use secrecy::{ExposeSecret, SecretString};
 use sha2::{Digest, Sha256};
@@ -17,7 +17,7 @@ use zeroize::Zeroize;
 #[derive(Clone)]
 pub struct ConsoleKey(pub(crate) Arc<PrivateKey>);
 
-fn unusable(error: impl std::fmt::Display) -> RemoteError {
+fn key_error(error: impl std::fmt::Display) -> RemoteError {
     RemoteError::Key { detail: error.to_string() }
 }
 
@@ -32,7 +32,7 @@ impl ConsoleKey {
         rand::rng().fill_bytes(&mut seed);
         let pair = Ed25519Keypair::from_seed(&seed);
         seed.zeroize();
-        Ok(Self(Arc::new(PrivateKey::new(KeypairData::Ed25519(pair), comment).map_err(unusable)?)))
+        Ok(Self(Arc::new(PrivateKey::new(KeypairData::Ed25519(pair), comment).map_err(key_error)?)))
     }
 
     /// Reads what `to_pem` wrote.
@@ -40,9 +40,9 @@ impl ConsoleKey {
     /// # Errors
     /// `Key` if it is not an unencrypted OpenSSH private key.
     pub fn from_pem(pem: &SecretString) -> Result<Self, RemoteError> {
-        let key = PrivateKey::from_openssh(pem.expose_secret()).map_err(unusable)?;
+        let key = PrivateKey::from_openssh(pem.expose_secret()).map_err(key_error)?;
         if key.is_encrypted() {
-            return Err(unusable("the key is protected by a passphrase"));
+            return Err(key_error("the key is protected by a passphrase"));
         }
         Ok(Self(Arc::new(key)))
     }
@@ -71,8 +71,8 @@ impl ConsoleKey {
     }
 
     /// The public half.
-    pub fn public_half(&self) -> PublicHalf {
-        PublicHalf { line: self.public_line(), fingerprint: self.fingerprint() }
+    pub fn public_key_info(&self) -> SshPublicKey {
+        SshPublicKey { line: self.public_line(), fingerprint: self.fingerprint() }
     }
 
     /// The private key in OpenSSH's format, to be sealed.
@@ -80,7 +80,7 @@ impl ConsoleKey {
     /// # Errors
     /// `Key` if it cannot be written.
     pub fn to_pem(&self) -> Result<SecretString, RemoteError> {
-        let pem = self.0.to_openssh(LineEnding::LF).map_err(unusable)?;
+        let pem = self.0.to_openssh(LineEnding::LF).map_err(key_error)?;
         Ok(SecretString::from(pem.as_str()))
     }
 
@@ -117,10 +117,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_survives_sealing_and_shows_only_its_public_half() {
+    fn key_round_trips_through_pem_and_describes_only_its_public_key() {
         let key = ConsoleKey::generate("quorate").expect("key");
-        let again = ConsoleKey::from_pem(&key.to_pem().expect("pem")).expect("key");
-        assert_eq!(key.public_line(), again.public_line());
+        let reloaded = ConsoleKey::from_pem(&key.to_pem().expect("pem")).expect("key");
+        assert_eq!(key.public_line(), reloaded.public_line());
         assert!(key.public_line().starts_with("ssh-ed25519 ") && key.public_line().ends_with(" quorate"));
         assert!(key.fingerprint().starts_with("SHA256:"));
         assert!(!key.describe().one_liner.contains("PRIVATE"));
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn rubbish_is_refused_with_a_reason() {
+    fn rejects_invalid_pem() {
         let error = ConsoleKey::from_pem(&SecretString::from("-----BEGIN")).err().expect("refused");
         assert!(matches!(error, RemoteError::Key { .. }));
     }

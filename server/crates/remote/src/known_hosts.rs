@@ -24,7 +24,7 @@ pub enum Marker {
 
 /// One line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KnownLine {
+pub struct KnownHostsLine {
     /// Its number in the text, from 1.
     pub number: usize,
     /// What it says of the key.
@@ -41,7 +41,7 @@ pub struct KnownLine {
 pub struct KnownHosts {
     /// As ssh-keygen is given them, one blank between two words.
     text: String,
-    lines: Vec<KnownLine>,
+    lines: Vec<KnownHostsLine>,
 }
 
 impl KnownHosts {
@@ -49,23 +49,23 @@ impl KnownHosts {
     ///
     /// # Errors
     /// The number of each line that cannot be read, and why.
-    pub fn read(text: &str) -> Result<Self, Vec<(usize, &'static str)>> {
-        let (mut plain, mut lines, mut wrong) = (String::new(), Vec::new(), Vec::new());
+    pub fn parse(text: &str) -> Result<Self, Vec<(usize, &'static str)>> {
+        let (mut normalized, mut lines, mut errors) = (String::new(), Vec::new(), Vec::new());
         for (i, line) in text.lines().enumerate() {
             // A tab behind a marker makes ssh, and the library, pass the line over.
             let line = line.split_whitespace().collect::<Vec<_>>().join(" ");
-            match known_line(i + 1, &line) {
-                Ok(known) => lines.extend(known),
-                Err(why) => wrong.push((i + 1, why)),
+            match parse_line(i + 1, &line) {
+                Ok(parsed) => lines.extend(parsed),
+                Err(reason) => errors.push((i + 1, reason)),
             }
-            plain.push_str(&line);
-            plain.push('\n');
+            normalized.push_str(&line);
+            normalized.push('\n');
         }
-        if wrong.is_empty() { Ok(Self { text: plain, lines }) } else { Err(wrong) }
+        if errors.is_empty() { Ok(Self { text: normalized, lines }) } else { Err(errors) }
     }
 
     /// All lines.
-    pub fn lines(&self) -> &[KnownLine] {
+    pub fn lines(&self) -> &[KnownHostsLine] {
         &self.lines
     }
 
@@ -73,17 +73,18 @@ impl KnownHosts {
     ///
     /// # Errors
     /// `Local` when ssh-keygen cannot be run.
-    pub async fn naming(&self, address: &str, port: u16) -> Result<Vec<&KnownLine>, RemoteError> {
+    pub async fn matching(&self, address: &str, port: u16) -> Result<Vec<&KnownHostsLine>, RemoteError> {
         let name = if port == 22 { address.to_owned() } else { format!("[{address}]:{port}") };
-        let found = find(&name, &self.text).await.map_err(RemoteError::local("cannot run ssh-keygen"))?;
-        Ok(self.lines.iter().filter(|line| found.contains(&line.number)).collect())
+        let line_numbers =
+            matching_line_numbers(&name, &self.text).await.map_err(RemoteError::local("cannot run ssh-keygen"))?;
+        Ok(self.lines.iter().filter(|line| line_numbers.contains(&line.number)).collect())
     }
 }
 
-fn known_line(number: usize, line: &str) -> Result<Option<KnownLine>, &'static str> {
-    let words: Vec<&str> = line.split(' ').filter(|word| !word.is_empty()).collect();
-    let Some(first) = words.first().filter(|word| !word.starts_with('#')) else { return Ok(None) };
-    if words.len() < if first.starts_with('@') { 4 } else { 3 } {
+fn parse_line(number: usize, line: &str) -> Result<Option<KnownHostsLine>, &'static str> {
+    let fields: Vec<&str> = line.split(' ').filter(|field| !field.is_empty()).collect();
+    let Some(first) = fields.first().filter(|field| !field.starts_with('#')) else { return Ok(None) };
+    if fields.len() < if first.starts_with('@') { 4 } else { 3 } {
         return Err("expected the known_hosts format “names algorithm key”");
     }
     let entry: Entry = line.parse().map_err(|_| "invalid public key")?;
@@ -94,12 +95,12 @@ fn known_line(number: usize, line: &str) -> Result<Option<KnownLine>, &'static s
     };
     let public = entry.public_key();
     let key = public.to_openssh().ok().and_then(|line| host_key(&line).ok()).ok_or("invalid public key")?;
-    let names = words[usize::from(marker != Marker::Key)].to_owned();
-    Ok(Some(KnownLine { number, marker, names, key, comment: public.comment().to_owned() }))
+    let names = fields[usize::from(marker != Marker::Key)].to_owned();
+    Ok(Some(KnownHostsLine { number, marker, names, key, comment: public.comment().to_owned() }))
 }
 
 /// The numbers of the lines that name `name`.
-async fn find(name: &str, text: &str) -> io::Result<Vec<usize>> {
+async fn matching_line_numbers(name: &str, text: &str) -> io::Result<Vec<usize>> {
     let mut program = process::Command::new("ssh-keygen");
     program.args(["-F", name, "-f", "/dev/stdin"]).env("LC_ALL", "C").kill_on_drop(true);
     program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
@@ -124,17 +125,17 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const ED: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl";
+    const ED25519_KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl";
 
-    async fn named(text: &str, address: &str, port: u16) -> Vec<usize> {
-        let known = KnownHosts::read(text).unwrap_or_else(|wrong| panic!("{wrong:?}"));
-        known.naming(address, port).await.expect("found").iter().map(|line| line.number).collect()
+    async fn matching_lines(text: &str, address: &str, port: u16) -> Vec<usize> {
+        let known = KnownHosts::parse(text).unwrap_or_else(|errors| panic!("{errors:?}"));
+        known.matching(address, port).await.expect("found").iter().map(|line| line.number).collect()
     }
 
     #[tokio::test]
-    async fn lines_name_hosts_as_they_do_to_ssh() {
+    async fn lines_match_hosts_as_in_ssh() {
         let text = format!(
-            "# rack 1\ndb1,10.0.0.1 {ED} root@db1\n[10.0.0.1]:2222 {ED}\n\n@cert-authority *.corp,!x.corp {ED} corp ca\n@revoked\t*  {ED}\n"
+            "# rack 1\ndb1,10.0.0.1 {ED25519_KEY} root@db1\n[10.0.0.1]:2222 {ED25519_KEY}\n\n@cert-authority *.corp,!x.corp {ED25519_KEY} corp ca\n@revoked\t*  {ED25519_KEY}\n"
         );
         for (address, port, lines) in [
             ("10.0.0.1", 22, vec![2, 6]),
@@ -143,45 +144,55 @@ mod tests {
             ("x.corp", 22, vec![6]),
             ("10.0.0.2", 22, vec![6]),
         ] {
-            assert_eq!(named(&text, address, port).await, lines, "{address} {port}");
+            assert_eq!(matching_lines(&text, address, port).await, lines, "{address} {port}");
         }
-        let known = KnownHosts::read(&text).unwrap_or_else(|wrong| panic!("{wrong:?}"));
-        let said: Vec<_> = known.lines().iter().map(|line| (line.marker, line.names.as_str())).collect();
-        let wanted = [
+        let known = KnownHosts::parse(&text).unwrap_or_else(|errors| panic!("{errors:?}"));
+        let actual: Vec<_> = known.lines().iter().map(|line| (line.marker, line.names.as_str())).collect();
+        let expected = [
             (Marker::Key, "db1,10.0.0.1"),
             (Marker::Key, "[10.0.0.1]:2222"),
             (Marker::Authority, "*.corp,!x.corp"),
             (Marker::Revoked, "*"),
         ];
-        assert_eq!(said, wanted);
-        assert_eq!((known.lines()[2].comment.as_str(), known.lines()[2].key.public_key.as_str()), ("corp ca", ED));
+        assert_eq!(actual, expected);
+        assert_eq!(
+            (known.lines()[2].comment.as_str(), known.lines()[2].key.public_key.as_str()),
+            ("corp ca", ED25519_KEY)
+        );
     }
 
     #[tokio::test]
     async fn hashed_names_are_found() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("known");
-        std::fs::write(&file, format!("db1 {ED}\nfd00::7 {ED}\n")).expect("written");
+        std::fs::write(&file, format!("db1 {ED25519_KEY}\nfd00::7 {ED25519_KEY}\n")).expect("written");
         let hashed = std::process::Command::new("ssh-keygen").arg("-H").arg("-f").arg(&file).output();
         assert!(hashed.expect("ssh-keygen").status.success());
         let text = std::fs::read_to_string(&file).expect("read");
         assert!(text.starts_with("|1|"), "{text}");
-        assert_eq!((named(&text, "db1", 22).await, named(&text, "fd00::7", 22).await), (vec![1], vec![2]));
-        assert_eq!(named(&text, "db2", 22).await, [0; 0]);
+        assert_eq!(
+            (matching_lines(&text, "db1", 22).await, matching_lines(&text, "fd00::7", 22).await),
+            (vec![1], vec![2])
+        );
+        assert_eq!(matching_lines(&text, "db2", 22).await, [0; 0]);
     }
 
     #[test]
-    fn lines_that_cannot_be_read_are_numbered() {
-        let text = format!("db1 {ED}\ndb2 ssh-ed25519\n\ndb3 ssh-ed25519 AAAA\n@other db4 {ED}\nnonsense");
-        let wrong = KnownHosts::read(&text).err().expect("refused");
-        assert_eq!(wrong.iter().map(|(number, _)| *number).collect::<Vec<_>>(), [2, 4, 5, 6]);
-        assert!(wrong[0].1.contains("names algorithm key") && wrong[1].1.contains("invalid public key"), "{wrong:?}");
+    fn reports_invalid_lines_by_number() {
+        let text =
+            format!("db1 {ED25519_KEY}\ndb2 ssh-ed25519\n\ndb3 ssh-ed25519 AAAA\n@other db4 {ED25519_KEY}\nnonsense");
+        let errors = KnownHosts::parse(&text).err().expect("refused");
+        assert_eq!(errors.iter().map(|(number, _)| *number).collect::<Vec<_>>(), [2, 4, 5, 6]);
+        assert!(
+            errors[0].1.contains("names algorithm key") && errors[1].1.contains("invalid public key"),
+            "{errors:?}"
+        );
     }
 
     proptest! {
         #[test]
-        fn any_text_is_survived(text in ".{0,300}") {
-            let _ = KnownHosts::read(&text);
+        fn arbitrary_text_does_not_panic(text in ".{0,300}") {
+            let _ = KnownHosts::parse(&text);
         }
     }
 }

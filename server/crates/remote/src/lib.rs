@@ -6,6 +6,7 @@
 //! arrives literally; each call has a deadline that also ends the remote process. Whether a host is fit for etcd is
 //! judged in `domain::preflight`, what is done to it is decided in `operations`.
 
+mod accept;
 pub mod agent;
 mod askpass;
 mod authorized_keys;
@@ -19,13 +20,12 @@ mod files;
 pub mod firewall;
 mod host;
 mod import;
+mod install_key;
 mod job;
 mod journal;
 pub mod key;
 pub mod known_hosts;
-mod listening;
 pub mod packages;
-mod place_key;
 mod pool;
 pub mod ports;
 pub mod proxy;
@@ -37,12 +37,12 @@ pub mod target;
 mod tunnel;
 
 pub use command::{Command, Output};
-pub use error::{RemoteError, beside};
-pub use files::{FileContent, PushTo, PutFile, STAGING};
+pub use error::{RemoteError, strip_host_prefix};
+pub use files::{FileContent, FileDestination, PutFile, STAGING_DIR};
 pub use host::Host;
-pub use import::{ImportError, agent_offers};
-pub use job::{JobEnd, JobSpec, JobState, StartedJob};
-pub use journal::{JournalEntry, JournalFrom};
+pub use import::{KeyImportError, list_agent_keys};
+pub use job::{JobExit, JobSpec, JobState, StartedJob};
+pub use journal::{JournalEntry, JournalStart};
 pub use key::ConsoleKey;
 pub use known_hosts::KnownHosts;
 pub use pool::HostPool;

@@ -35,16 +35,16 @@ echo end=1
 ///
 /// # Errors
 /// As `Host::run_ok`; `Garbled` when the answer was cut off.
-pub async fn look(host: &Host) -> Result<Option<Packages>, RemoteError> {
+pub async fn inspect(host: &Host) -> Result<Option<Packages>, RemoteError> {
     let output = host.run_ok(Command::script(PROBE, &[]).root().deadline(DEADLINE)).await?;
-    parse(&output.text()).map_err(|detail| host.garbled("the package manager", detail))
+    parse(&output.text()).map_err(|detail| host.unexpected_output("the package manager", detail))
 }
 
 fn parse(text: &str) -> Result<Option<Packages>, &'static str> {
     let lines: Vec<(&str, &str)> = text.lines().filter_map(|line| line.split_once('=')).collect();
-    let said = |key: &str| lines.iter().find(|(k, _)| *k == key).map(|(_, value)| *value);
-    said("end").ok_or("the output is truncated")?;
-    let manager = match said("manager") {
+    let value_of = |key: &str| lines.iter().find(|(k, _)| *k == key).map(|(_, value)| *value);
+    value_of("end").ok_or("the output is truncated")?;
+    let manager = match value_of("manager") {
         Some("apt") => PackageManager::Apt,
         Some("dnf") => PackageManager::Dnf,
         _ => return Ok(None),
@@ -69,7 +69,7 @@ fn parse(text: &str) -> Result<Option<Packages>, &'static str> {
         }
     }
     packages.retain(|package| package.installed.is_some() || !package.offered.is_empty());
-    Ok(Some(Packages { manager, can_hold: said("can_hold").is_some(), packages }))
+    Ok(Some(Packages { manager, can_hold: value_of("can_hold").is_some(), packages }))
 }
 
 #[cfg(test)]
@@ -78,7 +78,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn apts_answer_is_read() {
+    fn parses_apt_output() {
         let text = "manager=apt\ncan_hold=1\nhave=etcd-client|3.5.16-4|hi \nhave=etcd-server|3.5.16-4|rc \n\
                     offer=etcd-server|3.5.30-2|http://m./Packages\noffer=etcd-server|3.5.16-4|http://m./Packages\n\
                     offer=etcd-server|3.5.16-4|http://n./Packages\nend=1\n";
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn dnfs_answer_is_read_and_a_host_without_either_has_none() {
+    fn parses_dnf_output_and_a_host_without_a_package_manager() {
         let text = "manager=dnf\npackage etcd is not installed\noffer=etcd|3.5.30-1.fc41|\n\noffer=etcd|3.5.16-1.fc41|\nend=1\n";
         let packages = parse(text).expect("whole").expect("dnf");
         assert_eq!((packages.manager, packages.can_hold), (PackageManager::Dnf, false));
@@ -102,7 +102,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_answer_is_survived(noise in ".{0,200}") {
+        fn arbitrary_output_does_not_panic(noise in ".{0,200}") {
             let _ = parse(&format!("manager=apt\nhave={noise}\noffer={noise}\nend=1"));
             let _ = parse(&noise);
         }

@@ -3,8 +3,8 @@
 
 use crate::{
     agent::{Agent, Keyring},
-    askpass::is_line,
-    connection::Places,
+    askpass::is_single_line,
+    connection::SshRuntime,
     error::RemoteError,
     host::Host,
     key::ConsoleKey,
@@ -14,7 +14,7 @@ use crate::{
 use openssh::Session;
 use quorate_domain::{
     HostId,
-    host::{HostKey, KeyPlaced},
+    host::{HostKey, KeyInstallResult},
 };
 use secrecy::{ExposeSecret, SecretString};
 use std::{
@@ -28,14 +28,14 @@ use std::{
 use tokio::time::timeout;
 
 /// A Unix socket's path ends at 107 bytes, and ssh appends 17 while it binds.
-const LONGEST_RUNTIME_DIR: usize = 64;
+const MAX_RUNTIME_DIR_BYTES: usize = 64;
 
 /// The connections of one console; cheap to clone.
 #[derive(Clone)]
-pub struct HostPool(Arc<Inner>);
+pub struct HostPool(Arc<PoolState>);
 
-struct Inner {
-    places: Places,
+struct PoolState {
+    runtime: SshRuntime,
     hosts: Mutex<Hosts>,
     own_key: Mutex<ConsoleKey>,
     _agents: [Agent; 2],
@@ -48,36 +48,36 @@ impl HostPool {
     /// # Errors
     /// `Invalid` for an unusable path, `Local` when it cannot be made or written.
     pub async fn new(runtime_dir: &Path, key: &ConsoleKey) -> Result<Self, RemoteError> {
-        let text = ssh_config::path(runtime_dir)?;
-        if text.len() > LONGEST_RUNTIME_DIR {
+        let text = ssh_config::checked_path(runtime_dir)?;
+        if text.len() > MAX_RUNTIME_DIR_BYTES {
             return Err(RemoteError::Invalid {
-                what: format!(
+                message: format!(
                     "{text} is too long for Unix sockets: choose a runtime directory of at most 64 characters"
                 ),
             });
         }
-        let places = Places {
+        let runtime = SshRuntime {
             control: runtime_dir.join("ctl"),
             tunnels: runtime_dir.join("tun"),
             agent: runtime_dir.join("agent"),
             keyring: Keyring::default(),
             own_agent: runtime_dir.join("own"),
-            own: Keyring::default(),
+            own_keys: Keyring::default(),
         };
-        for directory in [runtime_dir, &places.control, &places.tunnels] {
+        for directory in [runtime_dir, &runtime.control, &runtime.tunnels] {
             make_private(directory)?;
         }
-        close_leftovers(&places.control).await;
-        for old in entries(&places.tunnels) {
+        close_leftovers(&runtime.control).await;
+        for old in entries(&runtime.tunnels) {
             let _ = fs::remove_file(old);
         }
-        places.own.set(ConsoleKey::with_ecdsa(std::slice::from_ref(key)));
+        runtime.own_keys.set(ConsoleKey::with_ecdsa(std::slice::from_ref(key)));
         let agents = [
-            Agent::start(&places.agent, places.keyring.clone())?,
-            Agent::start(&places.own_agent, places.own.clone())?,
+            Agent::start(&runtime.agent, runtime.keyring.clone())?,
+            Agent::start(&runtime.own_agent, runtime.own_keys.clone())?,
         ];
         let own_key = Mutex::new(key.clone());
-        Ok(Self(Arc::new(Inner { places, hosts: Mutex::default(), own_key, _agents: agents })))
+        Ok(Self(Arc::new(PoolState { runtime, hosts: Mutex::default(), own_key, _agents: agents })))
     }
 
     /// The console's own key.
@@ -86,9 +86,9 @@ impl HostPool {
     }
 
     /// From now on `key` is the console's own; hosts that do not know it are entered with one of `before`. Connections stay open.
-    pub fn set_own_key(&self, key: &ConsoleKey, before: &[ConsoleKey]) {
+    pub fn set_own_key(&self, key: &ConsoleKey, previous: &[ConsoleKey]) {
         *self.0.own_key.lock().unwrap_or_else(PoisonError::into_inner) = key.clone();
-        self.0.places.own.set(ConsoleKey::with_ecdsa(&[std::slice::from_ref(key), before].concat()));
+        self.0.runtime.own_keys.set(ConsoleKey::with_ecdsa(&[std::slice::from_ref(key), previous].concat()));
     }
 
     /// The host of `target`, connected. A target that differs from the last one for its id replaces it; what is reached
@@ -97,7 +97,7 @@ impl HostPool {
     /// # Errors
     /// Why it cannot be logged in to; the failure is not remembered, the next call tries again.
     pub async fn host(&self, target: &Target) -> Result<Arc<Host>, RemoteError> {
-        let host = self.entered(target).await;
+        let host = self.pooled_host(target).await;
         host.connect().await?;
         Ok(host)
     }
@@ -107,25 +107,25 @@ impl HostPool {
     ///
     /// # Errors
     /// As [`crate::scan_keys`]; `Jump` when it is a host on the way that failed.
-    pub async fn scan(&self, target: &Target, deadline: Duration) -> Result<Vec<HostKey>, RemoteError> {
-        self.stranger(target).await.offered(deadline).await
+    pub async fn scan_host_keys(&self, target: &Target, deadline: Duration) -> Result<Vec<HostKey>, RemoteError> {
+        self.unpooled_host(target).await.scan_host_keys(deadline).await
     }
 
     /// Sees whether `target` shows what is pinned for it, without a login to it.
     ///
     /// # Errors
     /// `HostKeyChanged` or `Certificate` when it does not; else why it was not reached.
-    pub async fn greet(&self, target: &Target, deadline: Duration) -> Result<(), RemoteError> {
-        self.stranger(target).await.greet(deadline).await
+    pub async fn verify_host_key(&self, target: &Target, deadline: Duration) -> Result<(), RemoteError> {
+        self.unpooled_host(target).await.verify_host_key(deadline).await
     }
 
     /// The host of `target`, of which the pool keeps nothing; what is on the way to it is known from now on.
-    async fn stranger(&self, target: &Target) -> Host {
+    async fn unpooled_host(&self, target: &Target) -> Host {
         let via = match &target.via {
             None => None,
-            Some(via) => Some(self.entered(via).await),
+            Some(via) => Some(self.pooled_host(via).await),
         };
-        Host::new(self.0.places.clone(), target.clone(), via)
+        Host::new(self.0.runtime.clone(), target.clone(), via)
     }
 
     /// Logs in to `target` with a password, once, and puts the public key that it is to be entered with into the login's
@@ -134,43 +134,46 @@ impl HostPool {
     /// # Errors
     /// Why it was not reached; `PasswordRefused`, `PasswordNotTaken`, `NoShell`; `Invalid` for a password that no login has,
     /// or where an agent has the keys.
-    pub async fn place_key(&self, target: &Target, password: &SecretString) -> Result<KeyPlaced, RemoteError> {
-        if password.expose_secret().is_empty() || !is_line(password) {
-            return Err(RemoteError::Invalid { what: "Invalid password: enter one line of at most 1024 bytes".into() });
+    pub async fn install_key(&self, target: &Target, password: &SecretString) -> Result<KeyInstallResult, RemoteError> {
+        if password.expose_secret().is_empty() || !is_single_line(password) {
+            return Err(RemoteError::Invalid {
+                message: "Invalid password: enter one line of at most 1024 bytes".into(),
+            });
         }
         let keys = match &target.login {
             Login::Console => ConsoleKey::with_ecdsa(&[self.own_key()]),
             Login::Key(key) => vec![key.clone()],
             Login::Agent(_) => {
-                let what = "This host uses an SSH agent: install one of the agent's keys on the host manually".into();
-                return Err(RemoteError::Invalid { what });
+                let message =
+                    "This host uses an SSH agent: install one of the agent's keys on the host manually".into();
+                return Err(RemoteError::Invalid { message });
             }
         };
-        self.entered(target).await.place_key(password, &keys).await
+        self.pooled_host(target).await.install_keys(password, &keys).await
     }
 
-    pub(crate) fn places(&self) -> &Places {
-        &self.0.places
+    pub(crate) fn runtime(&self) -> &SshRuntime {
+        &self.0.runtime
     }
 
     pub(crate) fn keyring(&self) -> &Keyring {
-        &self.0.places.keyring
+        &self.0.runtime.keyring
     }
 
     /// The host of `target`, known from now on.
-    pub(crate) async fn entered(&self, target: &Target) -> Arc<Host> {
+    pub(crate) async fn pooled_host(&self, target: &Target) -> Arc<Host> {
         let mut replaced = Vec::new();
         let host = {
             let mut hosts = self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner);
-            enter(&mut hosts, &self.0.places, target, &mut replaced)
+            get_or_replace(&mut hosts, &self.0.runtime, target, &mut replaced)
         };
         close_all(replaced).await;
         host
     }
 
     /// Closes the connection and the tunnels of `id` and of all that is reached through it; unknown ids are fine.
-    pub async fn forget(&self, id: &HostId) {
-        let removed = take(&mut self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner), id);
+    pub async fn remove(&self, id: &HostId) {
+        let removed = remove_with_dependents(&mut self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner), id);
         close_all(removed).await;
     }
 
@@ -184,20 +187,25 @@ impl HostPool {
 type Hosts = HashMap<HostId, Arc<Host>>;
 
 /// The host of `target`: the known one if nothing differs on the whole way to it.
-fn enter(hosts: &mut Hosts, places: &Places, target: &Target, replaced: &mut Vec<Arc<Host>>) -> Arc<Host> {
+fn get_or_replace(
+    hosts: &mut Hosts,
+    runtime: &SshRuntime,
+    target: &Target,
+    replaced: &mut Vec<Arc<Host>>,
+) -> Arc<Host> {
     if let Some(host) = hosts.get(&target.id).filter(|host| host.target().same_as(target)) {
         return host.clone();
     }
-    replaced.append(&mut take(hosts, &target.id));
-    let via = target.via.as_ref().map(|via| enter(hosts, places, via, replaced));
-    let host = Arc::new(Host::new(places.clone(), target.clone(), via));
+    replaced.append(&mut remove_with_dependents(hosts, &target.id));
+    let via = target.via.as_ref().map(|via| get_or_replace(hosts, runtime, via, replaced));
+    let host = Arc::new(Host::new(runtime.clone(), target.clone(), via));
     hosts.insert(target.id.clone(), host.clone());
     host
 }
 
 /// Takes out `id` and all that is reached through it: that holds on to the connection of the one that goes.
-fn take(hosts: &mut Hosts, id: &HostId) -> Vec<Arc<Host>> {
-    hosts.extract_if(|_, host| host.needs(id)).map(|(_, host)| host).collect()
+fn remove_with_dependents(hosts: &mut Hosts, id: &HostId) -> Vec<Arc<Host>> {
+    hosts.extract_if(|_, host| host.depends_on(id)).map(|(_, host)| host).collect()
 }
 
 async fn close_all(hosts: Vec<Arc<Host>>) {
@@ -209,8 +217,8 @@ async fn close_all(hosts: Vec<Arc<Host>>) {
 fn make_private(directory: &Path) -> Result<(), RemoteError> {
     let make = || {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-        let (found, own) = (fs::symlink_metadata(directory)?, fs::metadata("/proc/self")?);
-        if !found.is_dir() || found.uid() != own.uid() {
+        let (metadata, process) = (fs::symlink_metadata(directory)?, fs::metadata("/proc/self")?);
+        if !metadata.is_dir() || metadata.uid() != process.uid() {
             return Err(std::io::Error::other("the path is not a directory owned by the console's user"));
         }
         fs::set_permissions(directory, fs::Permissions::from_mode(0o700))
@@ -219,7 +227,7 @@ fn make_private(directory: &Path) -> Result<(), RemoteError> {
 }
 
 fn entries(directory: &Path) -> Vec<PathBuf> {
-    fs::read_dir(directory).map(|found| found.flatten().map(|entry| entry.path()).collect()).unwrap_or_default()
+    fs::read_dir(directory).map(|listing| listing.flatten().map(|entry| entry.path()).collect()).unwrap_or_default()
 }
 
 /// Asks every ssh that an earlier console left behind to end, and removes its directory.

@@ -2,7 +2,7 @@
 //! two seconds decide for all ports together. What it means for an install is said in `domain::preflight`.
 
 use crate::{command::Command, error::RemoteError, host::Host};
-use quorate_domain::{host::PortReach, names::check_address};
+use quorate_domain::{host::PortReachability, names::check_address};
 use std::time::Duration;
 
 /// Arguments: host port host port … Prints `n status text` for each, all tried at once.
@@ -30,49 +30,51 @@ wait
 ///
 /// # Errors
 /// As `Host::run_ok`; `Invalid` for an address that is none; `Garbled` when an answer is missing.
-pub async fn probe(host: &Host, targets: &[(String, u16)]) -> Result<Vec<PortReach>, RemoteError> {
+pub async fn probe(host: &Host, targets: &[(String, u16)]) -> Result<Vec<PortReachability>, RemoteError> {
     if targets.is_empty() {
         return Ok(Vec::new());
     }
     let mut command = Command::script(PROBE, &[]).deadline(Duration::from_secs(15));
     for (address, port) in targets {
-        check_address(address).map_err(|what| RemoteError::Invalid { what })?;
+        check_address(address).map_err(|message| RemoteError::Invalid { message })?;
         command = command.arg(address.as_str()).arg(port.to_string());
     }
     let output = host.run_ok(command).await?;
-    parse(&output.text(), targets.len()).map_err(|detail| host.garbled("the port probe", &detail))
+    parse(&output.text(), targets.len()).map_err(|detail| host.unexpected_output("the port probe", &detail))
 }
 
-fn parse(text: &str, count: usize) -> Result<Vec<PortReach>, String> {
-    let mut found = vec![None; count];
+fn parse(text: &str, count: usize) -> Result<Vec<PortReachability>, String> {
+    let mut results = vec![None; count];
     for line in text.lines() {
-        let mut words = line.splitn(3, ' ');
-        let index = words.next().and_then(|w| w.parse::<usize>().ok());
-        let status = words.next().and_then(|w| w.parse::<i32>().ok());
-        if let (Some(slot), Some(status)) = (index.and_then(|i| found.get_mut(i)), status) {
-            *slot = Some(reach(status, words.next().unwrap_or_default()));
+        let mut fields = line.splitn(3, ' ');
+        let index = fields.next().and_then(|w| w.parse::<usize>().ok());
+        let status = fields.next().and_then(|w| w.parse::<i32>().ok());
+        if let (Some(slot), Some(status)) = (index.and_then(|i| results.get_mut(i)), status) {
+            *slot = Some(classify_port(status, fields.next().unwrap_or_default()));
         }
     }
-    found.into_iter().enumerate().map(|(i, reach)| reach.ok_or(format!("no result for target {i}"))).collect()
+    results.into_iter().enumerate().map(|(i, result)| result.ok_or(format!("no result for target {i}"))).collect()
 }
 
 /// From bash's status and text, or curl's exit code behind a 1 and its text.
-fn reach(status: i32, text: &str) -> PortReach {
+fn classify_port(status: i32, text: &str) -> PortReachability {
     match status {
-        0 => PortReach::Open,
-        _ if text.contains("Connection refused") => PortReach::Refused,
+        0 => PortReachability::Open,
+        _ if text.contains("Connection refused") => PortReachability::Refused,
         _ if ["No route", "unreachable", "Name or service", "resolve", "name resolution"]
             .iter()
             .any(|t| text.contains(t)) =>
         {
-            PortReach::NoRoute
+            PortReachability::NoRoute
         }
         // timeout(1): no answer in time; curl 28 while still connecting.
-        124 => PortReach::Filtered,
-        128 if text.contains("Connection timed out") || text.contains("Connection timeout") => PortReach::Filtered,
+        124 => PortReachability::Filtered,
+        128 if text.contains("Connection timed out") || text.contains("Connection timeout") => {
+            PortReachability::Filtered
+        }
         // curl stays connected until its time is over: the port is open.
-        128 => PortReach::Open,
-        _ => PortReach::Filtered,
+        128 => PortReachability::Open,
+        _ => PortReachability::Filtered,
     }
 }
 
@@ -82,22 +84,22 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn open_refused_filtered_and_no_route_are_told_apart() {
+    fn classifies_open_refused_filtered_and_unroutable_ports() {
         let text = "1 1 bash: connect: Connection refused bash: line 1: /dev/tcp/a/1: Connection refused \n0 0 \n\
             3 1 bash: connect: No route to host \n2 124 \n4 1 bash: nosuch: Name or service not known \n5 128 curl: \
             (28) Connection timed out after 2001 milliseconds\n6 128 curl: (28) Operation timed out after 2001 ms\n";
-        use PortReach::{Filtered, NoRoute, Open, Refused};
+        use PortReachability::{Filtered, NoRoute, Open, Refused};
         assert_eq!(parse(text, 7), Ok(vec![Open, Refused, Filtered, NoRoute, NoRoute, Filtered, Open]));
     }
 
     #[test]
-    fn a_missing_answer_is_an_error_not_a_verdict() {
+    fn missing_result_is_an_error() {
         assert!(parse("0 0 \n", 2).is_err());
     }
 
     proptest! {
         #[test]
-        fn any_answer_is_survived(text in ".{0,200}", count in 0usize..5) {
+        fn arbitrary_output_does_not_panic(text in ".{0,200}", count in 0usize..5) {
             let _ = parse(&text, count);
         }
     }

@@ -17,8 +17,8 @@ pub fn redact(output: &str) -> String {
     let redact_line = |line: &str| {
         let (before, after) = line.rsplit_once('@')?;
         let start = ["://", "'", "\""].iter().find_map(|mark| Some(before.find(mark)? + mark.len()))?;
-        let (kept, credentials) = before.split_at(start);
-        credentials.contains(':').then(|| format!("{kept}***@{after}"))
+        let (start_of_line, credentials) = before.split_at(start);
+        credentials.contains(':').then(|| format!("{start_of_line}***@{after}"))
     };
     output.split_inclusive('\n').map(|line| redact_line(line).unwrap_or_else(|| line.to_owned())).collect()
 }

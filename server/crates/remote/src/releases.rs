@@ -5,7 +5,7 @@
 mod digests;
 mod fetch;
 
-pub use fetch::{Release, fetch_digest, fetch_release, holds, newest_held};
+pub use fetch::{Release, fetch_digest, fetch_release, is_available, newest_available};
 
 use quorate_domain::version::{Arch, Version};
 
@@ -23,7 +23,7 @@ pub enum DigestTrust {
 
 /// Bytes so far, and in all when the server said.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Progress {
+pub struct DownloadProgress {
     /// Bytes on disk.
     pub done: u64,
     /// Bytes in all.
@@ -103,16 +103,16 @@ mod tests {
     }
 
     #[test]
-    fn sums_are_read_in_both_of_sha256sums_forms() {
+    fn parses_text_and_binary_sha256sum_lines() {
         let digest = "AB".repeat(32);
         let text = format!("{digest}  a.tar.gz\n{digest} *./b.tar.gz\nshort  c\n\n");
-        let wanted = [("a.tar.gz", digest.to_lowercase()), ("b.tar.gz", digest.to_lowercase())];
-        assert_eq!(parse_sums(&text), wanted.map(|(n, d)| (n.to_owned(), d)));
+        let expected = [("a.tar.gz", digest.to_lowercase()), ("b.tar.gz", digest.to_lowercase())];
+        assert_eq!(parse_sums(&text), expected.map(|(n, d)| (n.to_owned(), d)));
     }
 
     proptest! {
         #[test]
-        fn any_sums_are_survived(text in ".{0,300}") {
+        fn arbitrary_sums_do_not_panic(text in ".{0,300}") {
             let _ = parse_sums(&text);
         }
     }

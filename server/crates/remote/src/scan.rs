@@ -2,7 +2,7 @@
 //! is tried and nothing is trusted; a person decides, and `ssh_config` pins.
 
 use crate::{
-    connection::{Places, Shared, failure, ssh_command, write_private},
+    connection::{SharedConnection, SshRuntime, connect_error, ssh_command, write_private},
     error::RemoteError,
     ssh_config::{self, ALIAS},
     target::Target,
@@ -19,7 +19,7 @@ use tokio::{net::TcpStream, process, time::timeout};
 /// `NoRoute`, `UnknownName`, `ConnectionRefused`, `ConnectTimeout` as the network answers; `NotSsh` when something
 /// listens that shows no key; `Invalid` for an address that is none. Cancelling ends the helper process.
 pub async fn scan_keys(address: &str, port: u16, deadline: Duration) -> Result<Vec<HostKey>, RemoteError> {
-    check_address(address).map_err(|what| RemoteError::Invalid { what })?;
+    check_address(address).map_err(|message| RemoteError::Invalid { message })?;
     let endpoint = format!("{}:{port}", quorate_domain::names::url_host(address));
     // ssh-keyscan is silent about why it found nothing, so the network is asked first.
     match timeout(deadline, TcpStream::connect((address, port))).await {
@@ -57,7 +57,7 @@ pub async fn scan_keys(address: &str, port: u16, deadline: Duration) -> Result<V
 }
 
 /// What ssh is asked for, one key a time: as many as ssh-keyscan shows.
-const ASKED: [&str; 3] =
+const SCANNED_ALGORITHMS: [&str; 3] =
     ["ssh-ed25519", "ecdsa-sha2-nistp256,ecdsa-sha2-nistp384,ecdsa-sha2-nistp521", "rsa-sha2-512,rsa-sha2-256"];
 
 /// Asks `target` for its public host keys through `jump`, the open connection to its jump host: ssh-keyscan can only
@@ -66,47 +66,51 @@ const ASKED: [&str; 3] =
 /// # Errors
 /// As [`scan_keys`], as the network beyond the jump host answers.
 pub(crate) async fn scan_through(
-    places: &Places,
+    runtime: &SshRuntime,
     target: &Target,
-    jump: &Shared,
+    jump: &SharedConnection,
     deadline: Duration,
 ) -> Result<Vec<HostKey>, RemoteError> {
-    check_address(&target.address).map_err(|what| RemoteError::Invalid { what })?;
-    let directory = places.directory("k")?;
-    let begun = jump.0.log_length();
-    let asked = ASKED.map(|algorithms| ask(directory.path(), target, algorithms, jump, deadline));
-    let answers: Vec<Answer> = join_all(asked).await.into_iter().collect::<Result<_, _>>()?;
-    let keys = parse_scan(&answers.iter().map(|answer| answer.keys.as_str()).collect::<String>());
+    check_address(&target.address).map_err(|message| RemoteError::Invalid { message })?;
+    let directory = runtime.temp_dir("k")?;
+    let log_offset = jump.0.log_length();
+    let scans =
+        SCANNED_ALGORITHMS.map(|algorithms| scan_algorithms(directory.path(), target, algorithms, jump, deadline));
+    let results: Vec<ScanResult> = join_all(scans).await.into_iter().collect::<Result<_, _>>()?;
+    let keys = parse_scan(&results.iter().map(|result| result.keys.as_str()).collect::<String>());
     if !keys.is_empty() {
         return Ok(keys);
     }
     // A key type that the host does not have is no reason of its own.
-    let telling = |log: &&str| !log.contains("no matching host key type");
-    let log = answers.iter().map(|answer| answer.log.as_str()).find(telling).unwrap_or_default();
+    let is_informative = |log: &&str| !log.contains("no matching host key type");
+    let log = results.iter().map(|result| result.log.as_str()).find(is_informative).unwrap_or_default();
     if log.is_empty() {
         let host = target.name.clone();
         return Err(RemoteError::ConnectTimeout { host, address: target.endpoint(), after: deadline });
     }
-    Err(failure(target, log, Some((jump, begun)), deadline))
+    Err(connect_error(target, log, Some((jump, log_offset)), deadline))
 }
 
 /// Sees whether `target` shows what is pinned for it, with nothing to log in with.
 ///
 /// # Errors
 /// `HostKeyChanged` or `Certificate` when it does not; else why it was not reached.
-pub(crate) async fn greet(
-    places: &Places,
+pub(crate) async fn verify_host_key(
+    runtime: &SshRuntime,
     target: &Target,
-    jump: Option<&Shared>,
+    jump: Option<&SharedConnection>,
     deadline: Duration,
 ) -> Result<(), RemoteError> {
-    let directory = places.directory("g")?;
-    let at = |name: &str| directory.path().join(name);
-    let way = jump.map(|jump| jump.0.way(at("way")));
-    write_private(&at("config"), &ssh_config::greeting(target, &at("known_hosts"), way.as_ref())?)?;
-    write_private(&at("known_hosts"), &ssh_config::known_hosts(target))?;
-    let begun = jump.map_or(0, |jump| jump.0.log_length());
-    let mut ssh = ssh_command(&at("config"), &at("log"));
+    let directory = runtime.temp_dir("g")?;
+    let path_of = |name: &str| directory.path().join(name);
+    let jump_proxy = jump.map(|jump| jump.0.as_jump_proxy(path_of("way")));
+    write_private(
+        &path_of("config"),
+        &ssh_config::for_host_key_check(target, &path_of("known_hosts"), jump_proxy.as_ref())?,
+    )?;
+    write_private(&path_of("known_hosts"), &ssh_config::known_hosts(target))?;
+    let log_offset = jump.map_or(0, |jump| jump.0.log_length());
+    let mut ssh = ssh_command(&path_of("config"), &path_of("log"));
     let Ok(status) = timeout(deadline, ssh.args(["-S", "none", "-T", ALIAS, "true"]).status()).await else {
         let (host, address) = (target.name.clone(), target.endpoint());
         return Err(RemoteError::ConnectTimeout { host, address, after: deadline });
@@ -114,8 +118,8 @@ pub(crate) async fn greet(
     if status.map_err(RemoteError::local("cannot run ssh (package openssh-client)"))?.success() {
         return Ok(());
     }
-    let log = fs::read_to_string(at("log")).unwrap_or_default();
-    match failure(target, &log, jump.map(|jump| (jump, begun)), deadline) {
+    let log = fs::read_to_string(path_of("log")).unwrap_or_default();
+    match connect_error(target, &log, jump.map(|jump| (jump, log_offset)), deadline) {
         // It came as far as the login: the key was accepted.
         RemoteError::AuthRefused { .. } => Ok(()),
         error => Err(error),
@@ -123,27 +127,27 @@ pub(crate) async fn greet(
 }
 
 /// What one ssh came to: the key it wrote down, and what it logged.
-struct Answer {
+struct ScanResult {
     keys: String,
     log: String,
 }
 
-async fn ask(
+async fn scan_algorithms(
     directory: &Path,
     target: &Target,
     algorithms: &str,
-    jump: &Shared,
+    jump: &SharedConnection,
     deadline: Duration,
-) -> Result<Answer, RemoteError> {
+) -> Result<ScanResult, RemoteError> {
     let kind = algorithms.split(',').next().unwrap_or_default();
-    let at = |name: &str| directory.join(format!("{name}.{kind}"));
-    let config = ssh_config::first_contact(target, &at("keys"), algorithms, &jump.0.way(at("way")))?;
-    write_private(&at("config"), &config)?;
-    let mut ssh = ssh_command(&at("config"), &at("log"));
+    let path_of = |name: &str| directory.join(format!("{name}.{kind}"));
+    let config = ssh_config::for_key_scan(target, &path_of("keys"), algorithms, &jump.0.as_jump_proxy(path_of("way")))?;
+    write_private(&path_of("config"), &config)?;
+    let mut ssh = ssh_command(&path_of("config"), &path_of("log"));
     // It ends at the login, for which nothing is offered.
     let _ = timeout(deadline, ssh.args(["-S", "none", "-T", ALIAS, "true"]).status()).await;
-    let read = |name: &str| fs::read_to_string(at(name)).unwrap_or_default();
-    Ok(Answer { keys: read("keys"), log: read("log") })
+    let read = |name: &str| fs::read_to_string(path_of(name)).unwrap_or_default();
+    Ok(ScanResult { keys: read("keys"), log: read("log") })
 }
 
 fn dial_failure(address: &str, endpoint: &str, after: Duration, error: &io::Error) -> RemoteError {
@@ -155,7 +159,7 @@ fn dial_failure(address: &str, endpoint: &str, after: Duration, error: &io::Erro
             RemoteError::NoRoute { host, address: endpoint.into() }
         }
         _ if error.raw_os_error().is_none() => {
-            RemoteError::UnknownName { host, address: address.into(), on: "the console".into() }
+            RemoteError::UnknownName { host, address: address.into(), resolved_on: "the console".into() }
         }
         _ => RemoteError::NotSsh { host, address: endpoint.into(), detail: error.to_string() },
     }
@@ -184,8 +188,8 @@ fn parse_scan(text: &str) -> Vec<HostKey> {
 /// # Errors
 /// `Key` if it is not a public key line.
 pub fn host_key(line: &str) -> Result<HostKey, RemoteError> {
-    let mut words = line.split_whitespace();
-    let (Some(algorithm), Some(base64)) = (words.next(), words.next()) else {
+    let mut fields = line.split_whitespace();
+    let (Some(algorithm), Some(base64)) = (fields.next(), fields.next()) else {
         return Err(RemoteError::Key { detail: "expected a public key in the format “algorithm base64”".into() });
     };
     let public_key = format!("{algorithm} {base64}");
@@ -203,32 +207,32 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const ED: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl";
+    const ED25519_KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl";
 
     #[test]
-    fn fingerprints_are_those_of_ssh_keygen() {
+    fn fingerprints_match_ssh_keygen() {
         // github.com's published Ed25519 fingerprint.
-        let key = host_key(ED).expect("key");
+        let key = host_key(ED25519_KEY).expect("key");
         assert_eq!(key.fingerprint, "SHA256:+DiY3wvvV6TuJJhbpZisF/zLDA0zPMSvHdkr4UvCOqU");
     }
 
     #[test]
     fn scans_are_parsed_and_ed25519_comes_first() {
-        let text = format!("# a:22 SSH-2.0\nbroken\na ssh-rsa nonsense\n[a]:2222 {ED}\n");
+        let text = format!("# a:22 SSH-2.0\nbroken\na ssh-rsa nonsense\n[a]:2222 {ED25519_KEY}\n");
         let keys = parse_scan(&text);
         assert_eq!(keys.len(), 1);
-        assert_eq!(keys[0].public_key, ED);
+        assert_eq!(keys[0].public_key, ED25519_KEY);
         assert_eq!(keys[0].algorithm, "ssh-ed25519");
     }
 
     #[test]
-    fn a_key_that_lies_about_its_algorithm_is_refused() {
-        assert!(host_key(&ED.replace("ssh-ed25519", "ssh-rsa")).is_err());
+    fn rejects_a_key_with_a_mismatched_algorithm() {
+        assert!(host_key(&ED25519_KEY.replace("ssh-ed25519", "ssh-rsa")).is_err());
     }
 
     proptest! {
         #[test]
-        fn any_text_is_survived(text in ".{0,300}") {
+        fn arbitrary_text_does_not_panic(text in ".{0,300}") {
             let _ = parse_scan(&text);
             let _ = host_key(&text);
         }

@@ -21,17 +21,17 @@ const CIPHERS: &str =
     "aes256-gcm@openssh.com,aes128-gcm@openssh.com,chacha20-poly1305@openssh.com,aes256-ctr,aes192-ctr,aes128-ctr";
 
 /// Files that a configuration refers to.
-pub(crate) struct Files<'a> {
+pub(crate) struct ConfigFiles<'a> {
     pub agent: &'a Path,
     /// The only key of the agent that is shown to the host; none for all of them.
     pub public_key: Option<&'a Path>,
     pub known_hosts: &'a Path,
     /// The way there; none when ssh dials the address itself.
-    pub way: Option<Way>,
+    pub jump_proxy: Option<JumpProxy>,
 }
 
 /// The open connection to the jump host, by its files.
-pub(crate) struct Way {
+pub(crate) struct JumpProxy {
     pub config: PathBuf,
     pub master: PathBuf,
     /// Where the ssh that passes it writes what went wrong.
@@ -40,22 +40,27 @@ pub(crate) struct Way {
 
 /// What ssh runs in place of dialling. Were the jump host's connection gone, this would log in there by the same pinned
 /// configuration.
-fn proxy_command(way: Option<&Way>) -> Result<String, RemoteError> {
-    let Some(Way { config, master, log }) = way else { return Ok("none".into()) };
-    Ok(format!("ssh -F {} -S {} -E {} -W [%h]:%p {ALIAS}", path(config)?, path(master)?, path(log)?))
+fn proxy_command(jump_proxy: Option<&JumpProxy>) -> Result<String, RemoteError> {
+    let Some(JumpProxy { config, master, log }) = jump_proxy else { return Ok("none".into()) };
+    Ok(format!(
+        "ssh -F {} -S {} -E {} -W [%h]:%p {ALIAS}",
+        checked_path(config)?,
+        checked_path(master)?,
+        checked_path(log)?
+    ))
 }
 
 /// The configuration for `target`.
 ///
 /// # Errors
 /// `HostKeyUnknown` when no key is pinned, `Invalid` when a value could end its line.
-pub(crate) fn render(target: &Target, files: &Files<'_>) -> Result<String, RemoteError> {
+pub(crate) fn render(target: &Target, files: &ConfigFiles<'_>) -> Result<String, RemoteError> {
     let (algorithms, idle) = (pinned_algorithms(target)?, IDLE_SECONDS.to_string());
-    let own = [
+    let options = [
         ("StrictHostKeyChecking", "yes"),
         ("HostKeyAlgorithms", algorithms.as_str()),
-        ("IdentityAgent", path(files.agent)?),
-        ("IdentityFile", files.public_key.map_or(Ok("none"), path)?),
+        ("IdentityAgent", checked_path(files.agent)?),
+        ("IdentityFile", files.public_key.map_or(Ok("none"), checked_path)?),
         ("IdentitiesOnly", if files.public_key.is_some() { "yes" } else { "no" }),
         ("PreferredAuthentications", "publickey"),
         ("BatchMode", "yes"),
@@ -71,7 +76,7 @@ pub(crate) fn render(target: &Target, files: &Files<'_>) -> Result<String, Remot
         // sudo's and the tools' texts are read by `classify`.
         ("SetEnv", "LC_ALL=C"),
     ];
-    written(target, files.known_hosts, files.way.as_ref(), &own)
+    render_with_options(target, files.known_hosts, files.jump_proxy.as_ref(), &options)
 }
 
 /// The configuration that asks `target` for its host keys of these `algorithms` and writes them to `known_hosts`: no key
@@ -79,13 +84,13 @@ pub(crate) fn render(target: &Target, files: &Files<'_>) -> Result<String, Remot
 ///
 /// # Errors
 /// `Invalid` when a value could end its line.
-pub(crate) fn first_contact(
+pub(crate) fn for_key_scan(
     target: &Target,
     known_hosts: &Path,
     algorithms: &str,
-    way: &Way,
+    jump_proxy: &JumpProxy,
 ) -> Result<String, RemoteError> {
-    let own = [
+    let options = [
         ("StrictHostKeyChecking", "accept-new"),
         ("HashKnownHosts", "no"),
         ("HostKeyAlgorithms", algorithms),
@@ -94,16 +99,20 @@ pub(crate) fn first_contact(
         ("PreferredAuthentications", "none"),
         ("BatchMode", "yes"),
     ];
-    written(target, known_hosts, Some(way), &own)
+    render_with_options(target, known_hosts, Some(jump_proxy), &options)
 }
 
 /// The configuration that logs in to `target` with a password, asked for once; only its pinned keys are accepted.
 ///
 /// # Errors
 /// As [`render`].
-pub(crate) fn with_password(target: &Target, known_hosts: &Path, way: Option<&Way>) -> Result<String, RemoteError> {
+pub(crate) fn for_password_login(
+    target: &Target,
+    known_hosts: &Path,
+    jump_proxy: Option<&JumpProxy>,
+) -> Result<String, RemoteError> {
     let algorithms = pinned_algorithms(target)?;
-    let own = [
+    let options = [
         ("StrictHostKeyChecking", "yes"),
         ("HostKeyAlgorithms", algorithms.as_str()),
         ("IdentityAgent", "none"),
@@ -113,7 +122,7 @@ pub(crate) fn with_password(target: &Target, known_hosts: &Path, way: Option<&Wa
         ("NumberOfPasswordPrompts", "1"),
         ("PermitLocalCommand", "no"),
     ];
-    written(target, known_hosts, way, &own)
+    render_with_options(target, known_hosts, jump_proxy, &options)
 }
 
 /// The configuration that sees whether `target` shows what is pinned for it, and ends there: no key and no password is
@@ -121,9 +130,13 @@ pub(crate) fn with_password(target: &Target, known_hosts: &Path, way: Option<&Wa
 ///
 /// # Errors
 /// As [`render`].
-pub(crate) fn greeting(target: &Target, known_hosts: &Path, way: Option<&Way>) -> Result<String, RemoteError> {
+pub(crate) fn for_host_key_check(
+    target: &Target,
+    known_hosts: &Path,
+    jump_proxy: Option<&JumpProxy>,
+) -> Result<String, RemoteError> {
     let algorithms = pinned_algorithms(target)?;
-    let own = [
+    let options = [
         ("StrictHostKeyChecking", "yes"),
         ("HostKeyAlgorithms", algorithms.as_str()),
         ("IdentityAgent", "none"),
@@ -131,24 +144,24 @@ pub(crate) fn greeting(target: &Target, known_hosts: &Path, way: Option<&Way>) -
         ("PreferredAuthentications", "none"),
         ("BatchMode", "yes"),
     ];
-    written(target, known_hosts, way, &own)
+    render_with_options(target, known_hosts, jump_proxy, &options)
 }
 
 /// What every configuration says, and what is this one's `own`. ssh takes the first value of a name: none stands in both.
-fn written(
+fn render_with_options(
     target: &Target,
     known_hosts: &Path,
-    way: Option<&Way>,
-    own: &[(&str, &str)],
+    jump_proxy: Option<&JumpProxy>,
+    options: &[(&str, &str)],
 ) -> Result<String, RemoteError> {
-    let (port, connect, proxy) = (target.port.to_string(), CONNECT_SECONDS.to_string(), proxy_command(way)?);
+    let (port, connect, proxy) = (target.port.to_string(), CONNECT_SECONDS.to_string(), proxy_command(jump_proxy)?);
     let alias = alias(target);
-    let shared = [
-        ("HostName", word(&target.address)?),
+    let common = [
+        ("HostName", checked_value(&target.address)?),
         ("Port", port.as_str()),
-        ("User", word(&target.user)?),
+        ("User", checked_value(&target.user)?),
         ("HostKeyAlias", alias.as_str()),
-        ("UserKnownHostsFile", path(known_hosts)?),
+        ("UserKnownHostsFile", checked_path(known_hosts)?),
         ("GlobalKnownHostsFile", "/dev/null"),
         ("UpdateHostKeys", "no"),
         ("VerifyHostKeyDNS", "no"),
@@ -161,7 +174,7 @@ fn written(
         ("LogLevel", "INFO"),
     ];
     let mut text = format!("Host {ALIAS}\n");
-    for (name, value) in shared.iter().chain(own) {
+    for (name, value) in common.iter().chain(options) {
         let _ = writeln!(text, "  {name} {value}");
     }
     Ok(text)
@@ -170,13 +183,13 @@ fn written(
 /// What the host is called where its key is checked: its id, so that a changed address changes no trust. A certificate is for
 /// names, so one that has to show one is called by its address.
 fn alias(target: &Target) -> String {
-    if target.certified() { target.address.to_ascii_lowercase() } else { target.id.to_string() }
+    if target.uses_certificate() { target.address.to_ascii_lowercase() } else { target.id.to_string() }
 }
 
 /// A pinned key in its parts: the marker (empty for the host's own), algorithm, base64.
-fn parts(pin: &str) -> Option<[&str; 3]> {
-    let words: Vec<&str> = pin.split_whitespace().collect();
-    match words.as_slice() {
+fn split_pin(pin: &str) -> Option<[&str; 3]> {
+    let fields: Vec<&str> = pin.split_whitespace().collect();
+    match fields.as_slice() {
         [marker, algorithm, base64, ..] if marker.starts_with('@') => Some([marker, algorithm, base64]),
         [algorithm, base64, ..] => Some(["", algorithm, base64]),
         _ => None,
@@ -186,14 +199,14 @@ fn parts(pin: &str) -> Option<[&str; 3]> {
 /// The known_hosts file: what is pinned, under the host's alias.
 pub(crate) fn known_hosts(target: &Target) -> String {
     let (mut text, alias) = (String::new(), alias(target));
-    for [marker, algorithm, base64] in target.pinned.iter().filter_map(|pin| parts(pin)) {
+    for [marker, algorithm, base64] in target.pinned.iter().filter_map(|pin| split_pin(pin)) {
         let _ = writeln!(text, "{}", format!("{marker} {alias} {algorithm} {base64}").trim_start());
     }
     text
 }
 
 /// What a host can show that has to show a certificate: whatever kind of key its authority has.
-const CERTIFICATES: [&str; 6] = [
+const CERTIFICATE_ALGORITHMS: [&str; 6] = [
     "ssh-ed25519-cert-v01@openssh.com",
     "ecdsa-sha2-nistp256-cert-v01@openssh.com",
     "ecdsa-sha2-nistp384-cert-v01@openssh.com",
@@ -206,9 +219,9 @@ const CERTIFICATES: [&str; 6] = [
 /// that lost its pinned key is a changed one. `HostKeyUnknown` when there is none.
 fn pinned_algorithms(target: &Target) -> Result<String, RemoteError> {
     let mut algorithms: Vec<&str> = Vec::new();
-    for [marker, algorithm, _] in target.pinned.iter().filter_map(|pin| parts(pin)) {
+    for [marker, algorithm, _] in target.pinned.iter().filter_map(|pin| split_pin(pin)) {
         let names: &[&str] = match (marker, algorithm) {
-            ("@cert-authority", _) => &CERTIFICATES,
+            ("@cert-authority", _) => &CERTIFICATE_ALGORITHMS,
             ("", "ssh-ed25519") => &["ssh-ed25519"],
             ("", "ecdsa-sha2-nistp256") => &["ecdsa-sha2-nistp256"],
             ("", "ecdsa-sha2-nistp384") => &["ecdsa-sha2-nistp384"],
@@ -228,20 +241,20 @@ fn pinned_algorithms(target: &Target) -> Result<String, RemoteError> {
     Ok(algorithms.join(","))
 }
 
-fn word(text: &str) -> Result<&str, RemoteError> {
+fn checked_value(text: &str) -> Result<&str, RemoteError> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "._:-".contains(c);
     if !text.is_empty() && text.chars().all(plain) && !text.starts_with('-') {
         Ok(text)
     } else {
-        Err(RemoteError::Invalid { what: format!("“{text}” is not a valid value in an SSH configuration") })
+        Err(RemoteError::Invalid { message: format!("“{text}” is not a valid value in an SSH configuration") })
     }
 }
 
 /// ssh expands `%`, `~` and `${…}` in paths and splits at spaces, so the runtime directory must have none of them.
-pub(crate) fn path(path: &Path) -> Result<&str, RemoteError> {
+pub(crate) fn checked_path(path: &Path) -> Result<&str, RemoteError> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
     path.to_str().filter(|p| p.starts_with('/') && p.chars().all(plain)).ok_or_else(|| RemoteError::Invalid {
-        what: format!("{} must be an absolute path of letters, digits and / . _ - only", path.display()),
+        message: format!("{} must be an absolute path of letters, digits and / . _ - only", path.display()),
     })
 }
 
@@ -266,12 +279,12 @@ mod tests {
         }
     }
 
-    fn files() -> Files<'static> {
-        Files {
+    fn files() -> ConfigFiles<'static> {
+        ConfigFiles {
             agent: Path::new("/run/q/agent"),
             public_key: Some(Path::new("/run/q/key.pub")),
             known_hosts: Path::new("/run/q/known_hosts"),
-            way: None,
+            jump_proxy: None,
         }
     }
 
@@ -293,48 +306,52 @@ mod tests {
     }
 
     #[test]
-    fn a_host_with_a_certificate_is_known_by_its_address_and_its_authority() {
+    fn host_with_a_certificate_is_verified_by_address_and_ca() {
         let pinned = vec![authority("ssh-rsa CCCC"), revoked("ssh-ed25519 DDDD")];
         let target = Target { address: "DB1.corp".into(), pinned, ..target() };
         let text = render(&target, &files()).expect("config");
         assert!(text.contains("HostKeyAlias db1.corp\n"), "{text}");
-        assert!(text.contains(&format!("HostKeyAlgorithms {}\n", CERTIFICATES.join(","))), "{text}");
+        assert!(text.contains(&format!("HostKeyAlgorithms {}\n", CERTIFICATE_ALGORITHMS.join(","))), "{text}");
         assert_eq!(known_hosts(&target), "@cert-authority db1.corp ssh-rsa CCCC\n@revoked db1.corp ssh-ed25519 DDDD\n");
-        let asked = greeting(&target, Path::new("/run/q/k"), None).expect("config");
+        let config = for_host_key_check(&target, Path::new("/run/q/k"), None).expect("config");
         for line in ["HostKeyAlias db1.corp\n", "StrictHostKeyChecking yes\n", "PreferredAuthentications none\n"] {
-            assert!(asked.contains(line), "{line} in {asked}");
+            assert!(config.contains(line), "{line} in {config}");
         }
         let only_revoked = Target { pinned: vec![revoked("ssh-ed25519 DDDD")], ..target };
         assert!(matches!(render(&only_revoked, &files()), Err(RemoteError::HostKeyUnknown { .. })));
     }
 
     #[test]
-    fn a_jump_host_is_passed_over_its_own_connection() {
-        let at = Path::new("/run/q/ctl/m1");
-        let way =
-            || Way { config: at.join("config"), master: at.join("master"), log: Path::new("/run/q/ctl/m2/way").into() };
-        let passed = "ProxyCommand ssh -F /run/q/ctl/m1/config -S /run/q/ctl/m1/master -E /run/q/ctl/m2/way -W [%h]:%p quorate\n";
-        let text = render(&target(), &Files { way: Some(way()), ..files() }).expect("config");
-        assert!(text.contains(passed), "{text}");
+    fn jump_host_is_used_through_its_own_connection() {
+        let jump_dir = Path::new("/run/q/ctl/m1");
+        let jump_proxy = || JumpProxy {
+            config: jump_dir.join("config"),
+            master: jump_dir.join("master"),
+            log: Path::new("/run/q/ctl/m2/way").into(),
+        };
+        let proxy_line = "ProxyCommand ssh -F /run/q/ctl/m1/config -S /run/q/ctl/m1/master -E /run/q/ctl/m2/way -W [%h]:%p quorate\n";
+        let text = render(&target(), &ConfigFiles { jump_proxy: Some(jump_proxy()), ..files() }).expect("config");
+        assert!(text.contains(proxy_line), "{text}");
         assert!(render(&target(), &files()).expect("config").contains("ProxyCommand none\n"));
-        let asked = first_contact(&target(), Path::new("/run/q/k"), "ssh-ed25519", &way()).expect("config");
-        for line in [passed, "IdentityAgent none\n", "PreferredAuthentications none\n", "UserKnownHostsFile /run/q/k\n"]
+        let config = for_key_scan(&target(), Path::new("/run/q/k"), "ssh-ed25519", &jump_proxy()).expect("config");
+        for line in
+            [proxy_line, "IdentityAgent none\n", "PreferredAuthentications none\n", "UserKnownHostsFile /run/q/k\n"]
         {
-            assert!(asked.contains(line), "{line} in {asked}");
+            assert!(config.contains(line), "{line} in {config}");
         }
-        let odd = Way { config: "/run/q $(id)/config".into(), ..way() };
-        assert!(first_contact(&target(), Path::new("/run/q/k"), "ssh-ed25519", &odd).is_err());
+        let unsafe_proxy = JumpProxy { config: "/run/q $(id)/config".into(), ..jump_proxy() };
+        assert!(for_key_scan(&target(), Path::new("/run/q/k"), "ssh-ed25519", &unsafe_proxy).is_err());
     }
 
     #[test]
-    fn a_password_goes_to_a_pinned_host_only_and_no_key_is_tried() {
-        let text = with_password(&target(), Path::new("/run/q/k"), None).expect("config");
+    fn password_login_requires_a_pinned_host_and_offers_no_key() {
+        let text = for_password_login(&target(), Path::new("/run/q/k"), None).expect("config");
         for line in ["StrictHostKeyChecking yes", "PubkeyAuthentication no", "NumberOfPasswordPrompts 1"] {
             assert!(text.contains(line), "{line} in {text}");
         }
         let unpinned = Target { pinned: vec![], ..target() };
         assert!(matches!(
-            with_password(&unpinned, Path::new("/run/q/k"), None),
+            for_password_login(&unpinned, Path::new("/run/q/k"), None),
             Err(RemoteError::HostKeyUnknown { .. })
         ));
     }
@@ -351,6 +368,10 @@ mod tests {
             assert!(render(&Target { address: address.into(), ..target() }, &files()).is_err(), "{address:?}");
         }
         assert!(render(&Target { user: "a\tb".into(), ..target() }, &files()).is_err());
-        assert!(path(Path::new("/a b")).is_err() && path(Path::new("a")).is_err() && path(Path::new("/a%h")).is_err());
+        assert!(
+            checked_path(Path::new("/a b")).is_err()
+                && checked_path(Path::new("a")).is_err()
+                && checked_path(Path::new("/a%h")).is_err()
+        );
     }
 }

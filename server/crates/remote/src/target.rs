@@ -28,7 +28,7 @@ impl Login {
     }
 
     /// For messages.
-    pub(crate) fn in_words(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self {
             Self::Console => "the console's key".into(),
             Self::Key(key) => format!("the key {}", key.fingerprint()),
@@ -99,16 +99,16 @@ impl Target {
     }
 
     /// Whether it is known by an authority, and not by a key of its own.
-    pub(crate) fn certified(&self) -> bool {
+    pub(crate) fn uses_certificate(&self) -> bool {
         self.pinned.iter().any(|pin| pin.starts_with(AUTHORITY))
     }
 
     /// `address:port`, and the host that dials it if that is not the console.
     pub(crate) fn endpoint(&self) -> String {
-        let place = format!("{}:{}", url_host(&self.address), self.port);
+        let address = format!("{}:{}", url_host(&self.address), self.port);
         match &self.via {
-            None => place,
-            Some(via) => format!("{place} (through {})", via.name),
+            None => address,
+            Some(via) => format!("{address} (through {})", via.name),
         }
     }
 

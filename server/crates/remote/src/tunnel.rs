@@ -2,7 +2,7 @@
 //! open etcd to every local user) whose path stays the same; each connection through it uses the host's present ssh
 //! connection, so a tunnel outlives a break without anybody noticing.
 
-use crate::{connection::Shared, error::RemoteError, host::Host, listening::next_connection};
+use crate::{accept::next_connection, connection::SharedConnection, error::RemoteError, host::Host};
 use openssh::{ForwardType, Socket};
 use std::{
     collections::HashMap,
@@ -26,12 +26,12 @@ const FORWARD_DEADLINE: Duration = Duration::from_secs(20);
 
 /// Where a tunnel ends, as the host sees it.
 #[derive(Clone, PartialEq, Eq, Hash)]
-enum Far {
+enum TunnelTarget {
     Port(String, u16),
     Socket(String),
 }
 
-impl Far {
+impl TunnelTarget {
     fn socket(&self) -> Socket<'_> {
         match self {
             Self::Port(host, port) => Socket::new(host.as_str(), *port),
@@ -40,7 +40,7 @@ impl Far {
     }
 }
 
-impl fmt::Display for Far {
+impl fmt::Display for TunnelTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Port(host, port) => write!(f, "{host}:{port}"),
@@ -52,14 +52,14 @@ impl fmt::Display for Far {
 /// The tunnels of one host.
 pub(crate) struct Tunnels {
     directory: PathBuf,
-    open: Mutex<HashMap<Far, Tunnel>>,
+    open: Mutex<HashMap<TunnelTarget, Tunnel>>,
     /// How many there were: paths are not used twice.
-    made: AtomicU32,
+    created: AtomicU32,
 }
 
 struct Tunnel {
     path: PathBuf,
-    state: Arc<State>,
+    state: Arc<TunnelState>,
     task: JoinHandle<()>,
 }
 
@@ -73,13 +73,13 @@ impl Tunnel {
 
 /// What the connections of one tunnel share.
 #[derive(Default)]
-struct State {
+struct TunnelState {
     /// The socket that ssh forwards, and the connection that it belongs to.
-    forward: tokio::sync::Mutex<Option<(Shared, PathBuf)>>,
+    forward: tokio::sync::Mutex<Option<(SharedConnection, PathBuf)>>,
     problem: Mutex<Option<String>>,
 }
 
-impl State {
+impl TunnelState {
     fn set_problem(&self, problem: Option<String>) {
         *self.problem.lock().unwrap_or_else(PoisonError::into_inner) = problem;
     }
@@ -87,14 +87,14 @@ impl State {
 
 impl Tunnels {
     pub fn new(directory: PathBuf) -> Self {
-        Self { directory, open: Mutex::default(), made: AtomicU32::new(0) }
+        Self { directory, open: Mutex::default(), created: AtomicU32::new(0) }
     }
 
     pub fn close(&self) {
-        self.open().drain().for_each(|(_, tunnel)| tunnel.close());
+        self.lock().drain().for_each(|(_, tunnel)| tunnel.close());
     }
 
-    fn open(&self) -> MutexGuard<'_, HashMap<Far, Tunnel>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<TunnelTarget, Tunnel>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -113,7 +113,7 @@ impl Host {
     /// Why the host cannot be logged in to; `Forward` or `Local` if the tunnel cannot be made. Whether something
     /// listens beyond shows only when it is used: see `tunnel_problem`.
     pub async fn tunnel(self: &Arc<Self>, remote_host: &str, remote_port: u16) -> Result<PathBuf, RemoteError> {
-        self.tunnel_to(Far::Port(remote_host.to_owned(), remote_port)).await
+        self.tunnel_to(TunnelTarget::Port(remote_host.to_owned(), remote_port)).await
     }
 
     /// The same to a Unix socket of the host, which the login must be allowed to connect to. It lives until
@@ -122,129 +122,139 @@ impl Host {
     /// # Errors
     /// As [`Host::tunnel`].
     pub async fn tunnel_to_socket(self: &Arc<Self>, remote_path: &str) -> Result<PathBuf, RemoteError> {
-        self.tunnel_to(Far::Socket(remote_path.to_owned())).await
+        self.tunnel_to(TunnelTarget::Socket(remote_path.to_owned())).await
     }
 
     /// Closes a tunnel to a Unix socket; one that is not there is fine.
     pub async fn close_tunnel_to_socket(&self, remote_path: &str) {
-        let far = Far::Socket(remote_path.to_owned());
-        let closed = self.tunnels.open().remove(&far);
+        let target = TunnelTarget::Socket(remote_path.to_owned());
+        let closed = self.tunnels.lock().remove(&target);
         let Some(tunnel) = closed else { return };
         tunnel.close();
         let forward = tunnel.state.forward.lock().await.take();
         if let Some((connection, path)) = forward {
             // Where the connection is broken, its forwards went with it.
-            let near = Socket::from(path.as_path());
-            let closing = connection.close_port_forward(ForwardType::Local, near, far.socket());
+            let local = Socket::from(path.as_path());
+            let closing = connection.close_port_forward(ForwardType::Local, local, target.socket());
             let _ = timeout(FORWARD_DEADLINE, closing).await;
         }
     }
 
-    async fn tunnel_to(self: &Arc<Self>, key: Far) -> Result<PathBuf, RemoteError> {
-        if let Some(tunnel) = self.tunnels.open().get(&key) {
+    async fn tunnel_to(self: &Arc<Self>, target: TunnelTarget) -> Result<PathBuf, RemoteError> {
+        if let Some(tunnel) = self.tunnels.lock().get(&target) {
             return Ok(tunnel.path.clone());
         }
-        let state = Arc::new(State::default());
-        self.forwarded(&state, &key).await?;
-        let mut open = self.tunnels.open();
-        if let Some(tunnel) = open.get(&key) {
+        let state = Arc::new(TunnelState::default());
+        self.ensure_forward(&state, &target).await?;
+        let mut open = self.tunnels.lock();
+        if let Some(tunnel) = open.get(&target) {
             return Ok(tunnel.path.clone());
         }
         // The id keeps the path short and unique; names may be long.
-        let number = self.tunnels.made.fetch_add(1, Ordering::Relaxed);
+        let number = self.tunnels.created.fetch_add(1, Ordering::Relaxed);
         let path = self.tunnels.directory.join(format!("{}-{number}", self.id()));
         let listener = listen(&path).map_err(RemoteError::local(format!("cannot listen on {}", path.display())))?;
         let host = Arc::downgrade(self);
-        let (near, to) = (state.clone(), key.clone());
+        let (shared_state, to) = (state.clone(), target.clone());
         let task = tokio::spawn(async move {
             loop {
                 let stream = next_connection(&listener).await;
                 let Some(host) = host.upgrade() else { return };
-                let (state, to) = (near.clone(), to.clone());
-                tokio::spawn(async move { host.carry(stream, &state, &to).await });
+                let (state, to) = (shared_state.clone(), to.clone());
+                tokio::spawn(async move { host.relay(stream, &state, &to).await });
             }
         });
-        open.insert(key, Tunnel { path: path.clone(), state, task });
+        open.insert(target, Tunnel { path: path.clone(), state, task });
         Ok(path)
     }
 
     /// Why the last connection through a tunnel failed; none if it went well or there is no such tunnel.
     pub fn tunnel_problem(&self, remote_host: &str, remote_port: u16) -> Option<String> {
-        self.problem_to(&Far::Port(remote_host.to_owned(), remote_port))
+        self.problem_to(&TunnelTarget::Port(remote_host.to_owned(), remote_port))
     }
 
     /// The same of a tunnel to a Unix socket.
     pub fn tunnel_to_socket_problem(&self, remote_path: &str) -> Option<String> {
-        self.problem_to(&Far::Socket(remote_path.to_owned()))
+        self.problem_to(&TunnelTarget::Socket(remote_path.to_owned()))
     }
 
-    fn problem_to(&self, far: &Far) -> Option<String> {
-        let open = self.tunnels.open();
-        let tunnel = open.get(far)?;
+    fn problem_to(&self, target: &TunnelTarget) -> Option<String> {
+        let open = self.tunnels.lock();
+        let tunnel = open.get(target)?;
         tunnel.state.problem.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    async fn carry(&self, mut near: UnixStream, state: &State, to: &Far) {
-        let far = match timeout(FORWARD_DEADLINE, self.dial(state, to)).await {
-            Ok(Ok(far)) => far,
+    async fn relay(&self, mut local: UnixStream, state: &TunnelState, to: &TunnelTarget) {
+        let remote = match timeout(FORWARD_DEADLINE, self.dial(state, to)).await {
+            Ok(Ok(remote)) => remote,
             Ok(Err(error)) => return state.set_problem(Some(error.to_string())),
             Err(_) => return state.set_problem(Some(format!("{}: the SSH tunnel timed out", self.name()))),
         };
-        let (connection, mut far) = far;
-        match copy_bidirectional(&mut near, &mut far).await {
+        let (connection, mut remote) = remote;
+        match copy_bidirectional(&mut local, &mut remote).await {
             Ok((_, 0)) => {
-                let said =
-                    connection.0.logged("open failed").unwrap_or_else(|| "connection closed without a response".into());
-                state.set_problem(Some(format!("{}: {to}: {said}", self.name())));
+                let reason = connection
+                    .0
+                    .last_log_line_with("open failed")
+                    .unwrap_or_else(|| "connection closed without a response".into());
+                state.set_problem(Some(format!("{}: {to}: {reason}", self.name())));
             }
             _ => state.set_problem(None),
         }
     }
 
     /// Connects to the forwarded socket, forwarding again when the ssh connection is another one by now.
-    async fn dial(&self, state: &State, to: &Far) -> Result<(Shared, UnixStream), RemoteError> {
-        let mut second = false;
+    async fn dial(
+        &self,
+        state: &TunnelState,
+        to: &TunnelTarget,
+    ) -> Result<(SharedConnection, UnixStream), RemoteError> {
+        let mut retried = false;
         loop {
-            let (connection, path) = self.forwarded(state, to).await?;
+            let (connection, path) = self.ensure_forward(state, to).await?;
             match UnixStream::connect(&path).await {
                 Ok(stream) => return Ok((connection, stream)),
                 Err(error) => {
                     *state.forward.lock().await = None;
-                    if second {
-                        return Err(self.no_forward(to, error));
+                    if retried {
+                        return Err(self.forward_error(to, error));
                     }
                     self.discard(&connection).await;
-                    second = true;
+                    retried = true;
                 }
             }
         }
     }
 
-    async fn forwarded(&self, state: &State, to: &Far) -> Result<(Shared, PathBuf), RemoteError> {
+    async fn ensure_forward(
+        &self,
+        state: &TunnelState,
+        to: &TunnelTarget,
+    ) -> Result<(SharedConnection, PathBuf), RemoteError> {
         let mut forward = state.forward.lock().await;
-        let mut second = false;
+        let mut retried = false;
         loop {
             let connection = self.connection().await?;
-            if let Some((present, path)) = forward.as_ref().filter(|(c, _)| Arc::ptr_eq(&c.0, &connection.0)) {
-                return Ok((present.clone(), path.clone()));
+            if let Some((current, path)) = forward.as_ref().filter(|(c, _)| Arc::ptr_eq(&c.0, &connection.0)) {
+                return Ok((current.clone(), path.clone()));
             }
             let path = connection.0.forward_path();
-            let (near, far) = (Socket::from(path.as_path()), to.socket());
-            match connection.request_port_forward(ForwardType::Local, near, far).await {
+            let (local, remote) = (Socket::from(path.as_path()), to.socket());
+            match connection.request_port_forward(ForwardType::Local, local, remote).await {
                 Ok(()) => {
                     *forward = Some((connection.clone(), path.clone()));
                     return Ok((connection, path));
                 }
-                Err(error) if second => return Err(self.no_forward(to, error)),
+                Err(error) if retried => return Err(self.forward_error(to, error)),
                 Err(_) => {
                     self.discard(&connection).await;
-                    second = true;
+                    retried = true;
                 }
             }
         }
     }
 
-    fn no_forward(&self, to: &Far, detail: impl std::fmt::Display) -> RemoteError {
+    fn forward_error(&self, to: &TunnelTarget, detail: impl std::fmt::Display) -> RemoteError {
         let (host, to) = (self.name().to_owned(), to.to_string());
         RemoteError::Forward { host, to, detail: detail.to_string() }
     }

@@ -5,10 +5,10 @@ mod lab {
     mod certificates;
     mod connect;
     mod files;
+    mod install_key;
     mod jobs;
     mod jump;
     mod keys;
-    mod place_key;
     mod probes;
     mod releases;
     mod shells;

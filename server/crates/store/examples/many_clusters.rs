@@ -3,10 +3,10 @@
 
 use quorate_domain::{
     ClusterId, Timestamp,
-    cluster::{ClusterMemberRecord, ClusterRecord, Layout, Reach, Scheme},
+    cluster::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme},
     history::Sample,
+    json_u64::JsonU64,
     version::Version,
-    wide::Wide,
 };
 use quorate_store::{HISTORY_FILE, MasterKey, MetricStore, Store};
 use std::{
@@ -16,13 +16,13 @@ use std::{
 };
 
 fn record(n: u32, urls: &[String]) -> ClusterRecord {
-    let member = |(at, url): (usize, &String)| ClusterMemberRecord {
-        name: format!("member{at}"),
+    let member = |(index, url): (usize, &String)| ClusterMemberRecord {
+        name: format!("member{index}"),
         host: None,
         client_url: url.clone(),
-        peer_url: format!("http://member{at}"),
+        peer_url: format!("http://member{index}"),
         data_dir: String::new(),
-        layout: Layout { unit: String::new(), conf: String::new(), not_here: "this is a benchmark".into() },
+        layout: Layout { unit: String::new(), conf: String::new(), unmanaged_reason: "this is a benchmark".into() },
     };
     let mut id = [0; 10];
     // Spread as random ids are: the console asks clusters at moments that their ids say.
@@ -31,10 +31,10 @@ fn record(n: u32, urls: &[String]) -> ClusterRecord {
         id: ClusterId::from_random(id),
         name: format!("cluster-{n:04}"),
         scheme: Scheme::Http,
-        reach: Reach::Direct,
+        reach: ConnectionMode::Direct,
         version: Version::new(3, 5, 16),
         token: String::new(),
-        quota: Wide(2 << 30),
+        quota: JsonU64(2 << 30),
         members: urls.iter().enumerate().map(member).collect(),
         created_at: Timestamp(1),
         adopted: true,

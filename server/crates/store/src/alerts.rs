@@ -6,7 +6,7 @@ use crate::{
     tx::Db,
 };
 use quorate_domain::{
-    ClusterId, Seen, Timestamp,
+    ClusterId, ClusterVisibility, Timestamp,
     findings::{Alert, AlertState, FindingSettings},
 };
 use sqlx::sqlite::SqliteRow;
@@ -14,15 +14,15 @@ use sqlx::sqlite::SqliteRow;
 const READING: &str = "reading alerts";
 const WRITING: &str = "saving an alert";
 
-fn alert(row: &SqliteRow) -> Result<Alert> {
+fn alert_from_row(row: &SqliteRow) -> Result<Alert> {
     Ok(Alert {
         id: row.cell("id")?,
         cluster: row.parsed_opt("cluster")?,
         cluster_name: row.cell("cluster_name")?,
         labels: row.json("labels")?,
         finding: row.json("finding")?,
-        started_at: row.at("started_at")?,
-        resolved_at: row.at_opt("resolved_at")?,
+        started_at: row.timestamp("started_at")?,
+        resolved_at: row.timestamp_opt("resolved_at")?,
     })
 }
 
@@ -33,7 +33,7 @@ impl Store {
     /// The database failed.
     pub async fn firing_alerts(&self) -> Result<Vec<Alert>> {
         let query = sqlx::query("SELECT * FROM alerts WHERE resolved_at IS NULL ORDER BY id");
-        self.reader().all(query, READING).await?.iter().map(alert).collect()
+        self.reader().all(query, READING).await?.iter().map(alert_from_row).collect()
     }
 
     /// A page of the alerts of the console and of the clusters that are `seen`, newest first.
@@ -46,7 +46,7 @@ impl Store {
         cluster: Option<&ClusterId>,
         before: Option<i64>,
         limit: u32,
-        seen: &Seen,
+        visibility: &ClusterVisibility,
     ) -> Result<Vec<Alert>> {
         let query = sqlx::query(
             "SELECT * FROM alerts WHERE id < ?1 AND (?2 IS NULL OR cluster = ?2) AND (?3 IS NULL OR (resolved_at IS NULL) = ?3)
@@ -56,7 +56,12 @@ impl Store {
         let firing = (state != AlertState::All).then_some(state == AlertState::Firing);
         let query =
             query.bind(before.unwrap_or(i64::MAX)).bind(cluster.map(ClusterId::as_str)).bind(firing).bind(limit);
-        self.reader().all(cells::bind_seen(query, seen)?, READING).await?.iter().map(alert).collect()
+        self.reader()
+            .all(cells::bind_visibility(query, visibility)?, READING)
+            .await?
+            .iter()
+            .map(alert_from_row)
+            .collect()
     }
 
     /// The settings of all clusters that have any.
@@ -103,7 +108,7 @@ impl Tx {
         .bind(alert.started_at.0)
         .bind(alert.resolved_at.map(|at| at.0));
         let rows = self.all(query, WRITING).await?;
-        rows.first().ok_or_else(|| StoreError::Corrupt { what: "a saved alert has no ID".into() })?.cell("id")
+        rows.first().ok_or_else(|| StoreError::Corrupt { detail: "a saved alert has no ID".into() })?.cell("id")
     }
 
     /// Replaces a cluster's settings.

@@ -8,7 +8,7 @@ use crate::{
     tx::{Db, Query},
 };
 use quorate_domain::{
-    ApprovalId, ClusterId, OperationId, Seen, Timestamp, TokenId,
+    ApprovalId, ClusterId, ClusterVisibility, OperationId, Timestamp, TokenId,
     approval::{ApprovalRequest, ApprovalState},
 };
 use sqlx::sqlite::SqliteRow;
@@ -28,11 +28,11 @@ pub struct ApprovalRow {
 
 /// How a request is decided.
 #[derive(Clone, Copy, Debug)]
-pub struct Decided<'a> {
+pub struct ApprovalDecision<'a> {
     /// What becomes of it.
     pub state: ApprovalState,
     /// Who decided.
-    pub by: &'a str,
+    pub decided_by: &'a str,
     /// Why.
     pub reason: &'a str,
     /// When.
@@ -54,33 +54,33 @@ macro_rules! select {
 }
 
 const READING: &str = "reading approval requests";
-const CHANGING: &str = "updating an approval request";
+const UPDATING: &str = "updating an approval request";
 
-fn request(row: &SqliteRow) -> Result<ApprovalRequest> {
+fn request_from_row(row: &SqliteRow) -> Result<ApprovalRequest> {
     Ok(ApprovalRequest {
         id: row.parsed("id")?,
         cluster: row.parsed("cluster")?,
         cluster_name: row.cell("cluster_name")?,
         kind: row.cell("kind")?,
-        class: row.word("class")?,
+        class: row.variant("class")?,
         title: row.cell("title")?,
         digest: row.cell("digest")?,
-        state: row.word("state")?,
+        state: row.variant("state")?,
         requested_by: row.cell("requested_by")?,
         user: row.parsed("user")?,
         reason: row.cell("reason")?,
-        requested_at: row.at("requested_at")?,
-        expires_at: row.at("expires_at")?,
+        requested_at: row.timestamp("requested_at")?,
+        expires_at: row.timestamp("expires_at")?,
         decided_by: row.cell("decided_by")?,
-        decided_at: row.at_opt("decided_at")?,
+        decided_at: row.timestamp_opt("decided_at")?,
         decision: row.cell("decision")?,
         operation: row.parsed_opt("operation")?,
     })
 }
 
-fn whole(row: &SqliteRow) -> Result<ApprovalRow> {
+fn request_with_plan_from_row(row: &SqliteRow) -> Result<ApprovalRow> {
     Ok(ApprovalRow {
-        request: request(row)?,
+        request: request_from_row(row)?,
         params: row.cell("params")?,
         view: row.cell("view")?,
         token: row.parsed_opt("token")?,
@@ -97,7 +97,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn approval(&self, id: &ApprovalId) -> Result<Option<ApprovalRow>> {
-        self.reader().optional(by_id(id), READING).await?.as_ref().map(whole).transpose()
+        self.reader().optional(by_id(id), READING).await?.as_ref().map(request_with_plan_from_row).transpose()
     }
 
     /// The request of this id as lists show it, without its plan.
@@ -106,14 +106,14 @@ impl Store {
     /// The database failed.
     pub async fn approval_request(&self, id: &ApprovalId) -> Result<Option<ApprovalRequest>> {
         let query = select!("", "WHERE id = ?").bind(id.as_str());
-        self.reader().optional(query, READING).await?.as_ref().map(request).transpose()
+        self.reader().optional(query, READING).await?.as_ref().map(request_from_row).transpose()
     }
 
     /// The request by which an operation was approved.
     ///
     /// # Errors
     /// The database failed.
-    pub async fn approval_of(&self, operation: &OperationId) -> Result<Option<ApprovalId>> {
+    pub async fn approval_of_operation(&self, operation: &OperationId) -> Result<Option<ApprovalId>> {
         let query = sqlx::query("SELECT id FROM approvals WHERE operation = ?").bind(operation.as_str());
         self.reader().optional(query, READING).await?.map(|row| row.parsed("id")).transpose()
     }
@@ -125,7 +125,7 @@ impl Store {
     pub async fn approvals(
         &self,
         cluster: Option<&ClusterId>,
-        seen: &Seen,
+        visibility: &ClusterVisibility,
         limit: u32,
     ) -> Result<Vec<ApprovalRequest>> {
         let query = select!(
@@ -134,8 +134,8 @@ impl Store {
              ORDER BY state <> 'open', seq DESC LIMIT ?2"
         );
         let query = query.bind(cluster.map(|id| id.as_str().to_owned())).bind(limit);
-        let query = cells::bind_seen(query, seen)?;
-        self.reader().all(query, READING).await?.iter().map(request).collect()
+        let query = cells::bind_visibility(query, visibility)?;
+        self.reader().all(query, READING).await?.iter().map(request_from_row).collect()
     }
 
     /// All open requests with the token each was asked with, oldest first.
@@ -145,14 +145,14 @@ impl Store {
     pub async fn open_approvals(&self) -> Result<Vec<(ApprovalRequest, Option<TokenId>)>> {
         let query = select!(", token", "WHERE state = 'open' ORDER BY seq");
         let rows = self.reader().all(query, READING).await?;
-        rows.iter().map(|row| Ok((request(row)?, row.parsed_opt("token")?))).collect()
+        rows.iter().map(|row| Ok((request_from_row(row)?, row.parsed_opt("token")?))).collect()
     }
 
     /// The clusters that have the two-person rule.
     ///
     /// # Errors
     /// The database failed.
-    pub async fn clusters_with_two_persons(&self) -> Result<Vec<ClusterId>> {
+    pub async fn clusters_with_two_person_rule(&self) -> Result<Vec<ClusterId>> {
         let query = sqlx::query("SELECT cluster FROM cluster_notes WHERE two_persons = 1");
         self.reader().all(query, READING).await?.iter().map(|row| row.parsed("cluster")).collect()
     }
@@ -164,7 +164,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn approval(&mut self, id: &ApprovalId) -> Result<Option<ApprovalRow>> {
-        self.optional(by_id(id), READING).await?.as_ref().map(whole).transpose()
+        self.optional(by_id(id), READING).await?.as_ref().map(request_with_plan_from_row).transpose()
     }
 
     /// The open requests of a cluster, or of all, oldest first.
@@ -174,7 +174,7 @@ impl Tx {
     pub async fn open_approvals(&mut self, cluster: Option<&ClusterId>) -> Result<Vec<ApprovalRequest>> {
         let query = select!("", "WHERE state = 'open' AND (?1 IS NULL OR cluster = ?1) ORDER BY seq");
         let query = query.bind(cluster.map(|id| id.as_str().to_owned()));
-        self.all(query, READING).await?.iter().map(request).collect()
+        self.all(query, READING).await?.iter().map(request_from_row).collect()
     }
 
     /// Keeps a new request.
@@ -182,29 +182,29 @@ impl Tx {
     /// # Errors
     /// The database failed, or it is there already.
     pub async fn insert_approval(&mut self, new: &ApprovalRow) -> Result<()> {
-        let of = &new.request;
+        let request = &new.request;
         let query = sqlx::query(
             "INSERT INTO approvals (id, cluster, cluster_name, kind, class, title, digest, params, view, user, token,
                  requested_by, reason, requested_at, expires_at, state)
              VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         )
-        .bind(of.id.as_str())
-        .bind(of.cluster.as_str())
-        .bind(of.cluster_name.as_str())
-        .bind(of.kind.as_str())
-        .bind(cells::word("class", &of.class)?)
-        .bind(of.title.as_str())
-        .bind(of.digest.as_str())
+        .bind(request.id.as_str())
+        .bind(request.cluster.as_str())
+        .bind(request.cluster_name.as_str())
+        .bind(request.kind.as_str())
+        .bind(cells::variant_name("class", &request.class)?)
+        .bind(request.title.as_str())
+        .bind(request.digest.as_str())
         .bind(new.params.as_str())
         .bind(new.view.as_str())
-        .bind(of.user.as_str())
+        .bind(request.user.as_str())
         .bind(new.token.as_ref().map(TokenId::as_str))
-        .bind(of.requested_by.as_str())
-        .bind(of.reason.as_str())
-        .bind(of.requested_at.0)
-        .bind(of.expires_at.0)
-        .bind(cells::word("state", &of.state)?);
-        self.execute(query, CHANGING).await?;
+        .bind(request.requested_by.as_str())
+        .bind(request.reason.as_str())
+        .bind(request.requested_at.0)
+        .bind(request.expires_at.0)
+        .bind(cells::variant_name("state", &request.state)?);
+        self.execute(query, UPDATING).await?;
         Ok(())
     }
 
@@ -212,24 +212,24 @@ impl Tx {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn decide_approval(&mut self, id: &ApprovalId, decided: Decided<'_>) -> Result<bool> {
-        let Decided { state, by, reason, at, operation } = decided;
+    pub async fn decide_approval(&mut self, id: &ApprovalId, decision: ApprovalDecision<'_>) -> Result<bool> {
+        let ApprovalDecision { state, decided_by, reason, at, operation } = decision;
         let query = sqlx::query(
             "UPDATE approvals SET state = ?1, decided_by = ?2, decision = ?3, decided_at = ?4, operation = ?5
              WHERE id = ?6 AND state = 'open' AND (?1 <> 'approved' OR expires_at > ?4)",
         )
-        .bind(cells::word("state", &state)?)
-        .bind(by.to_owned())
+        .bind(cells::variant_name("state", &state)?)
+        .bind(decided_by.to_owned())
         .bind(reason.to_owned())
         .bind(at.0)
         .bind(operation.map(|id| id.as_str().to_owned()))
         .bind(id.as_str());
-        Ok(self.execute(query, CHANGING).await? > 0)
+        Ok(self.execute(query, UPDATING).await? > 0)
     }
 
     pub(crate) async fn delete_open_approvals_of(&mut self, id: &ClusterId) -> Result<()> {
         let query = sqlx::query("DELETE FROM approvals WHERE cluster = ? AND state = 'open'").bind(id.as_str());
-        self.execute(query, CHANGING).await?;
+        self.execute(query, UPDATING).await?;
         Ok(())
     }
 }

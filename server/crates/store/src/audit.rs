@@ -4,18 +4,18 @@
 
 mod chain;
 mod cursors;
-mod found;
+mod search;
 
 pub use chain::AuditAnchor;
 pub use cursors::AuditCursor;
-pub use found::AuditVeil;
+pub use search::AuditRedaction;
 
 use crate::{
     Result, Store, StoreError, Tx,
     cells::Cells,
     tx::{Db, Query},
 };
-use chain::{FORM, Walk};
+use chain::{ChainVerifier, HASH_FORMAT};
 use quorate_domain::{
     Timestamp,
     audit::{AuditEvent, AuditFilter, AuditOutcome, AuditVerdict},
@@ -23,7 +23,7 @@ use quorate_domain::{
 use sqlx::sqlite::SqliteRow;
 
 /// Rows that one step of a walk reads.
-const ROWS_AT_ONCE: i64 = 2000;
+const BATCH_ROWS: i64 = 2000;
 const READING: &str = "reading the audit log";
 const WRITING: &str = "writing the audit log";
 
@@ -46,32 +46,32 @@ pub struct NewAudit {
     pub detail: String,
 }
 
-fn event(row: &SqliteRow) -> Result<AuditEvent> {
+fn event_from_row(row: &SqliteRow) -> Result<AuditEvent> {
     Ok(AuditEvent {
         seq: row.cell("seq")?,
-        at: row.at("at")?,
+        at: row.timestamp("at")?,
         actor: row.cell("actor")?,
         source: row.cell("source")?,
         action: row.cell("action")?,
         object: row.cell("object")?,
-        outcome: row.word("outcome")?,
+        outcome: row.variant("outcome")?,
         detail: row.cell("detail")?,
         hash: row.cell::<Option<String>>("hash")?.unwrap_or_default(),
     })
 }
 
 /// All columns of all rows after one, oldest first.
-fn following(after: i64) -> Query {
+fn batch_after(after: i64) -> Query {
     sqlx::query(
         "SELECT seq, at, actor, source, action, object, outcome, detail, form, hash FROM audit
          WHERE seq > ? ORDER BY seq LIMIT ?",
     )
     .bind(after)
-    .bind(ROWS_AT_ONCE)
+    .bind(BATCH_ROWS)
 }
 
 /// The highest number that a row ever had: rows that were deleted do not give theirs back.
-async fn given(db: &mut impl Db) -> Result<i64> {
+async fn highest_seq(db: &mut impl Db) -> Result<i64> {
     let query = sqlx::query(
         "SELECT max(COALESCE((SELECT seq FROM sqlite_sequence WHERE name = 'audit'), 0),
              COALESCE((SELECT max(seq) FROM audit), 0)) AS seq",
@@ -80,7 +80,7 @@ async fn given(db: &mut impl Db) -> Result<i64> {
 }
 
 /// Number and hash of the newest row.
-async fn newest(db: &mut impl Db) -> Result<Option<(i64, Option<String>)>> {
+async fn newest_entry(db: &mut impl Db) -> Result<Option<(i64, Option<String>)>> {
     let query = sqlx::query("SELECT seq, hash FROM audit ORDER BY seq DESC LIMIT 1");
     db.optional(query, READING).await?.map(|row| Ok((row.cell("seq")?, row.cell("hash")?))).transpose()
 }
@@ -91,7 +91,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn audit_page(&self, before: Option<i64>, limit: u32) -> Result<Vec<AuditEvent>> {
-        self.audit_found(&AuditFilter::default(), None, before, limit).await
+        self.search_audit(&AuditFilter::default(), None, before, limit).await
     }
 
     /// The number of the newest row and what can be kept elsewhere of it (`v1:<seq>:<hash>`); none while there is no row.
@@ -99,7 +99,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn audit_head(&self) -> Result<Option<(i64, String)>> {
-        let newest = newest(&mut self.reader()).await?;
+        let newest = newest_entry(&mut self.reader()).await?;
         Ok(newest.map(|(seq, hash)| (seq, chain::anchor(seq, &hash.unwrap_or_default()))))
     }
 
@@ -108,17 +108,17 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn verify_audit(&self, anchor: Option<AuditAnchor>) -> Result<AuditVerdict> {
-        let given = given(&mut self.reader()).await?;
-        let mut walk = Walk::new(anchor);
+        let highest_seq = highest_seq(&mut self.reader()).await?;
+        let mut verifier = ChainVerifier::new(anchor);
         loop {
-            let rows = self.reader().all(following(walk.last()), READING).await?;
+            let rows = self.reader().all(batch_after(verifier.last_seq()), READING).await?;
             for row in &rows {
-                if let Some(verdict) = walk.step(&event(row)?, row.cell("form")?) {
+                if let Some(verdict) = verifier.verify_next(&event_from_row(row)?, row.cell("form")?) {
                     return Ok(verdict);
                 }
             }
-            if (rows.len() as i64) < ROWS_AT_ONCE {
-                return Ok(walk.end(given));
+            if (rows.len() as i64) < BATCH_ROWS {
+                return Ok(verifier.finish(highest_seq));
             }
         }
     }
@@ -127,8 +127,8 @@ impl Store {
     ///
     /// # Errors
     /// The database failed; nothing was changed then.
-    pub async fn chain_older_audit(&self, now: Timestamp) -> Result<()> {
-        if !matches!(newest(&mut self.reader()).await?, Some((_, None))) {
+    pub async fn backfill_audit_hashes(&self, now: Timestamp) -> Result<()> {
+        if !matches!(newest_entry(&mut self.reader()).await?, Some((_, None))) {
             return Ok(());
         }
         let mut tx = self.begin().await?;
@@ -143,18 +143,18 @@ impl Tx {
     /// # Errors
     /// The database failed; the change must not be committed then.
     pub async fn insert_audit(&mut self, new: &NewAudit) -> Result<i64> {
-        let before = self.head_of_chain(new.at).await?;
-        Ok(self.append_audit(new, &before).await?.seq)
+        let previous_hash = self.head_of_chain(new.at).await?;
+        Ok(self.append_audit(new, &previous_hash).await?.seq)
     }
 
     /// The hash of the newest row, after rows that have none got theirs.
     async fn head_of_chain(&mut self, now: Timestamp) -> Result<String> {
-        match newest(self).await? {
+        match newest_entry(self).await? {
             None => Ok(String::new()),
             Some((_, Some(hash))) => Ok(hash),
             Some((last, None)) => {
-                let before = self.chain_older().await?;
-                let told = NewAudit {
+                let previous_hash = self.backfill_hashes().await?;
+                let entry = NewAudit {
                     at: now,
                     actor: "console".into(),
                     source: String::new(),
@@ -165,36 +165,36 @@ impl Tx {
                          be detected"
                         .into(),
                 };
-                Ok(self.append_audit(&told, &before).await?.hash)
+                Ok(self.append_audit(&entry, &previous_hash).await?.hash)
             }
         }
     }
 
     /// Gives all rows without a hash theirs; answers the last one.
-    async fn chain_older(&mut self) -> Result<String> {
-        let (mut before, mut last) = (String::new(), 0);
+    async fn backfill_hashes(&mut self) -> Result<String> {
+        let (mut previous_hash, mut last) = (String::new(), 0);
         loop {
-            let rows = self.all(following(last), READING).await?;
+            let rows = self.all(batch_after(last), READING).await?;
             for row in &rows {
-                let row = event(row)?;
+                let row = event_from_row(row)?;
                 last = row.seq;
                 if !row.hash.is_empty() {
-                    before = row.hash;
+                    previous_hash = row.hash;
                     continue;
                 }
-                before = chain::hash(&before, &row);
+                previous_hash = chain::hash(&previous_hash, &row);
                 let query = sqlx::query("UPDATE audit SET form = ?, hash = ? WHERE seq = ?");
-                self.execute(query.bind(FORM).bind(before.clone()).bind(last), WRITING).await?;
+                self.execute(query.bind(HASH_FORMAT).bind(previous_hash.clone()).bind(last), WRITING).await?;
             }
-            if (rows.len() as i64) < ROWS_AT_ONCE {
-                return Ok(before);
+            if (rows.len() as i64) < BATCH_ROWS {
+                return Ok(previous_hash);
             }
         }
     }
 
-    async fn append_audit(&mut self, new: &NewAudit, before: &str) -> Result<AuditEvent> {
+    async fn append_audit(&mut self, new: &NewAudit, previous_hash: &str) -> Result<AuditEvent> {
         let mut row = AuditEvent {
-            seq: given(self).await? + 1,
+            seq: highest_seq(self).await? + 1,
             at: new.at,
             actor: new.actor.clone(),
             source: new.source.clone(),
@@ -204,7 +204,7 @@ impl Tx {
             detail: new.detail.clone(),
             hash: String::new(),
         };
-        row.hash = chain::hash(before, &row);
+        row.hash = chain::hash(previous_hash, &row);
         let query = sqlx::query(
             "INSERT INTO audit (seq, at, actor, source, action, object, outcome, detail, form, hash)
              VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
@@ -217,11 +217,11 @@ impl Tx {
         .bind(new.object.clone())
         .bind(row.outcome.as_str())
         .bind(new.detail.clone())
-        .bind(FORM)
+        .bind(HASH_FORMAT)
         .bind(row.hash.clone());
         match self.execute(query, WRITING).await? {
             1 => Ok(row),
-            _ => Err(StoreError::Corrupt { what: "an audit log entry was not written".into() }),
+            _ => Err(StoreError::Corrupt { detail: "an audit log entry was not written".into() }),
         }
     }
 }

@@ -2,7 +2,7 @@
 //! is `Corrupt` and names its column; nothing is guessed.
 
 use crate::{Result, StoreError, tx::Query};
-use quorate_domain::{Seen, Timestamp};
+use quorate_domain::{ClusterVisibility, Timestamp};
 use serde::{Serialize, de::DeserializeOwned};
 use sqlx::{ColumnIndex, Decode, Row, Sqlite, Type, sqlite::SqliteRow};
 use std::{fmt::Display, str::FromStr};
@@ -15,12 +15,12 @@ pub(crate) trait Cells {
         T: Decode<'r, Sqlite> + Type<Sqlite>;
 
     /// A moment.
-    fn at(&self, column: &'static str) -> Result<Timestamp> {
+    fn timestamp(&self, column: &'static str) -> Result<Timestamp> {
         self.cell(column).map(Timestamp)
     }
 
     /// A moment or nothing.
-    fn at_opt(&self, column: &'static str) -> Result<Option<Timestamp>> {
+    fn timestamp_opt(&self, column: &'static str) -> Result<Option<Timestamp>> {
         Ok(self.cell::<Option<i64>>(column)?.map(Timestamp))
     }
 
@@ -40,13 +40,13 @@ pub(crate) trait Cells {
     }
 
     /// A number that is not negative.
-    fn count(&self, column: &'static str) -> Result<u32> {
+    fn unsigned(&self, column: &'static str) -> Result<u32> {
         let number: i64 = self.cell(column)?;
-        u32::try_from(number).map_err(|_| StoreError::Corrupt { what: format!("{column} is {number}") })
+        u32::try_from(number).map_err(|_| StoreError::Corrupt { detail: format!("{column} is {number}") })
     }
 
     /// The serialized name of a unit variant.
-    fn word<T: DeserializeOwned>(&self, column: &'static str) -> Result<T> {
+    fn variant<T: DeserializeOwned>(&self, column: &'static str) -> Result<T> {
         let text: String = self.cell(column)?;
         serde_json::from_value(serde_json::Value::String(text)).map_err(|error| corrupt(column, error))
     }
@@ -65,7 +65,7 @@ where
 }
 
 fn corrupt(column: &str, error: impl Display) -> StoreError {
-    StoreError::Corrupt { what: format!("{column}: {error}") }
+    StoreError::Corrupt { detail: format!("{column}: {error}") }
 }
 
 fn parse<T: FromStr<Err: Display>>(column: &str, text: &str) -> Result<T> {
@@ -77,9 +77,9 @@ pub(crate) fn from_json<T: DeserializeOwned>(column: &str, text: &str) -> Result
 }
 
 /// The serialized name of a unit variant, as `Cells::word` reads it.
-pub(crate) fn word<T: Serialize>(column: &str, value: &T) -> Result<String> {
+pub(crate) fn variant_name<T: Serialize>(column: &str, value: &T) -> Result<String> {
     match serde_json::to_value(value) {
-        Ok(serde_json::Value::String(word)) => Ok(word),
+        Ok(serde_json::Value::String(name)) => Ok(name),
         Ok(other) => Err(corrupt(column, format!("{other} is not a string"))),
         Err(error) => Err(corrupt(column, error)),
     }
@@ -92,10 +92,10 @@ pub(crate) fn json<T: Serialize>(column: &str, value: &T) -> Result<String> {
 
 /// Binds which clusters are seen: their ids, or those of the others, and which of the two it is. The statement says
 /// `(cluster IN (SELECT value FROM json_each(?n))) = ?n+1`.
-pub(crate) fn bind_seen(query: Query, seen: &Seen) -> Result<Query> {
-    let (clusters, only) = match seen {
-        Seen::AllBut(clusters) => (clusters, false),
-        Seen::Only(clusters) => (clusters, true),
+pub(crate) fn bind_visibility(query: Query, visibility: &ClusterVisibility) -> Result<Query> {
+    let (clusters, is_allowlist) = match visibility {
+        ClusterVisibility::AllExcept(clusters) => (clusters, false),
+        ClusterVisibility::Only(clusters) => (clusters, true),
     };
-    Ok(query.bind(json("clusters", clusters)?).bind(only))
+    Ok(query.bind(json("clusters", clusters)?).bind(is_allowlist))
 }

@@ -25,12 +25,12 @@ pub struct NewClusterEvent {
     pub text: String,
 }
 
-fn event(row: &SqliteRow) -> Result<ClusterEvent> {
+fn event_from_row(row: &SqliteRow) -> Result<ClusterEvent> {
     Ok(ClusterEvent {
         seq: row.cell("seq")?,
         cluster: row.parsed("cluster")?,
-        at: row.at("at")?,
-        kind: row.word("kind")?,
+        at: row.timestamp("at")?,
+        kind: row.variant("kind")?,
         text: row.cell("text")?,
     })
 }
@@ -53,7 +53,7 @@ impl Store {
         .bind(cluster.as_str())
         .bind(before.unwrap_or(i64::MAX))
         .bind(limit);
-        self.reader().all(query, "reading events").await?.iter().map(event).collect()
+        self.reader().all(query, "reading events").await?.iter().map(event_from_row).collect()
     }
 
     /// Keeps events in a transaction of their own. Those of a cluster that was forgotten meanwhile are left out.
@@ -65,16 +65,16 @@ impl Store {
             return Ok(Vec::new());
         }
         let mut tx = self.begin().await?;
-        let mut kept = Vec::with_capacity(new.len());
+        let mut stored = Vec::with_capacity(new.len());
         for event in new {
             match tx.insert_cluster_event(event).await {
-                Ok(event) => kept.push(event),
+                Ok(event) => stored.push(event),
                 Err(StoreError::NotFound { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
         tx.commit().await?;
-        Ok(kept)
+        Ok(stored)
     }
 }
 
@@ -90,9 +90,9 @@ impl Tx {
         )
         .bind(new.cluster.as_str())
         .bind(new.at.0)
-        .bind(cells::word("kind", &new.kind)?)
+        .bind(cells::variant_name("kind", &new.kind)?)
         .bind(new.text.as_str());
         let row = self.optional(query, "saving an event").await?;
-        event(&row.ok_or_else(|| StoreError::not_found("cluster", &new.cluster))?)
+        event_from_row(&row.ok_or_else(|| StoreError::not_found("cluster", &new.cluster))?)
     }
 }

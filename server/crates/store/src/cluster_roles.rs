@@ -6,27 +6,27 @@ use crate::{
     cells::Cells,
     tx::{Db, Query},
 };
-use quorate_domain::{ClusterId, RoleIn, UserId};
+use quorate_domain::{ClusterId, RoleAssignment, UserId};
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;
 
 /// What a cluster has from one before it of the roles and rules there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Handed {
+pub enum RoleInheritance {
     /// All: its keys are known to be those.
     All,
     /// What takes something away from what a user is in the console, and nothing that adds to it: a name proves nothing.
-    Limits,
+    RestrictionsOnly,
 }
 
 const READING: &str = "reading cluster roles";
-const CHANGING: &str = "updating cluster roles";
+const UPDATING: &str = "updating cluster roles";
 
-fn role(row: &SqliteRow) -> Result<RoleIn> {
-    Ok(RoleIn { cluster: row.parsed("cluster")?, role: row.parsed("role")? })
+fn role_from_row(row: &SqliteRow) -> Result<RoleAssignment> {
+    Ok(RoleAssignment { cluster: row.parsed("cluster")?, role: row.parsed("role")? })
 }
 
-fn of_user(user: &UserId) -> Query {
+fn select_by_user(user: &UserId) -> Query {
     sqlx::query("SELECT cluster, role FROM cluster_roles WHERE user = ? ORDER BY cluster").bind(user.as_str())
 }
 
@@ -35,19 +35,19 @@ impl Store {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn cluster_roles(&self, user: &UserId) -> Result<Vec<RoleIn>> {
-        self.reader().all(of_user(user), READING).await?.iter().map(role).collect()
+    pub async fn cluster_roles(&self, user: &UserId) -> Result<Vec<RoleAssignment>> {
+        self.reader().all(select_by_user(user), READING).await?.iter().map(role_from_row).collect()
     }
 
     /// The same for all users that have any.
     ///
     /// # Errors
     /// The database failed.
-    pub async fn all_cluster_roles(&self) -> Result<BTreeMap<UserId, Vec<RoleIn>>> {
+    pub async fn all_cluster_roles(&self) -> Result<BTreeMap<UserId, Vec<RoleAssignment>>> {
         let query = sqlx::query("SELECT user, cluster, role FROM cluster_roles ORDER BY user, cluster");
-        let mut all: BTreeMap<UserId, Vec<RoleIn>> = BTreeMap::new();
+        let mut all: BTreeMap<UserId, Vec<RoleAssignment>> = BTreeMap::new();
         for row in self.reader().all(query, READING).await? {
-            all.entry(row.parsed("user")?).or_default().push(role(&row)?);
+            all.entry(row.parsed("user")?).or_default().push(role_from_row(&row)?);
         }
         Ok(all)
     }
@@ -58,7 +58,7 @@ impl Store {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn clusters_once_named(&self, name: &str) -> Result<Vec<ClusterId>> {
+    pub async fn former_clusters_named(&self, name: &str) -> Result<Vec<ClusterId>> {
         let query = sqlx::query(
             "SELECT cluster FROM operations
              WHERE cluster_name = ? COLLATE NOCASE AND cluster IS NOT NULL AND cluster NOT IN (SELECT id FROM clusters)
@@ -74,7 +74,12 @@ impl Tx {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn hand_roles_on(&mut self, heir: &ClusterId, from: &ClusterId, handed: Handed) -> Result<()> {
+    pub async fn inherit_roles(
+        &mut self,
+        successor: &ClusterId,
+        from: &ClusterId,
+        inheritance: RoleInheritance,
+    ) -> Result<()> {
         const STATEMENTS: [&str; 3] = [
             "INSERT OR IGNORE INTO cluster_roles (user, cluster, role)
                  SELECT c.user, ?1, c.role FROM cluster_roles c JOIN users u ON u.id = c.user WHERE c.cluster = ?2 AND
@@ -89,8 +94,8 @@ impl Tx {
                  SELECT ?1, settings FROM key_settings WHERE cluster = ?2",
         ];
         for statement in STATEMENTS {
-            let query = sqlx::query(statement).bind(heir.as_str().to_owned()).bind(from.as_str().to_owned());
-            self.execute(query.bind(handed == Handed::All), CHANGING).await?;
+            let query = sqlx::query(statement).bind(successor.as_str().to_owned()).bind(from.as_str().to_owned());
+            self.execute(query.bind(inheritance == RoleInheritance::All), UPDATING).await?;
         }
         Ok(())
     }
@@ -99,30 +104,30 @@ impl Tx {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn cluster_roles(&mut self, user: &UserId) -> Result<Vec<RoleIn>> {
-        self.all(of_user(user), READING).await?.iter().map(role).collect()
+    pub async fn cluster_roles(&mut self, user: &UserId) -> Result<Vec<RoleAssignment>> {
+        self.all(select_by_user(user), READING).await?.iter().map(role_from_row).collect()
     }
 
     /// Replaces them, and raises the user's epoch: no session outlives it.
     ///
     /// # Errors
     /// `NotFound` when there is no such user.
-    pub async fn set_cluster_roles(&mut self, user: &UserId, roles: &[RoleIn]) -> Result<()> {
-        self.part().await?;
-        let result = self.set_cluster_roles_parts(user, roles).await;
-        self.end_part(result).await
+    pub async fn set_cluster_roles(&mut self, user: &UserId, roles: &[RoleAssignment]) -> Result<()> {
+        self.savepoint().await?;
+        let result = self.set_cluster_roles_inner(user, roles).await;
+        self.end_savepoint(result).await
     }
 
-    async fn set_cluster_roles_parts(&mut self, user: &UserId, roles: &[RoleIn]) -> Result<()> {
-        self.raise_epoch(user).await?;
+    async fn set_cluster_roles_inner(&mut self, user: &UserId, roles: &[RoleAssignment]) -> Result<()> {
+        self.increment_epoch(user).await?;
         let delete = sqlx::query("DELETE FROM cluster_roles WHERE user = ?").bind(user.as_str());
-        self.execute(delete, CHANGING).await?;
-        for of in roles {
+        self.execute(delete, UPDATING).await?;
+        for assignment in roles {
             let query = sqlx::query("INSERT INTO cluster_roles (user, cluster, role) VALUES (?, ?, ?)")
                 .bind(user.as_str())
-                .bind(of.cluster.as_str().to_owned())
-                .bind(of.role.as_str());
-            self.execute(query, CHANGING).await?;
+                .bind(assignment.cluster.as_str().to_owned())
+                .bind(assignment.role.as_str());
+            self.execute(query, UPDATING).await?;
         }
         Ok(())
     }

@@ -8,9 +8,9 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, HostId, SecretId,
-    cluster::{ClusterMemberRecord, ClusterRecord, Reach},
+    cluster::{ClusterMemberRecord, ClusterRecord, ConnectionMode},
+    json_u64::JsonU64,
     version::Version,
-    wide::Wide,
 };
 use sqlx::sqlite::SqliteRow;
 
@@ -30,28 +30,28 @@ macro_rules! select {
 
 const READING: &str = "reading clusters";
 
-fn cluster(row: &SqliteRow) -> Result<ClusterRecord> {
+fn cluster_from_row(row: &SqliteRow) -> Result<ClusterRecord> {
     Ok(ClusterRecord {
         id: row.parsed("id")?,
         name: row.cell("name")?,
-        scheme: row.word("scheme")?,
-        reach: row.word("reach")?,
+        scheme: row.variant("scheme")?,
+        reach: row.variant("reach")?,
         version: row.parsed("version")?,
         token: row.cell("token")?,
-        quota: Wide(row.parsed("quota")?),
+        quota: JsonU64(row.parsed("quota")?),
         members: row.json("members")?,
-        created_at: row.at("created_at")?,
+        created_at: row.timestamp("created_at")?,
         adopted: row.cell("adopted")?,
         access: row.parsed_opt("access")?,
     })
 }
 
-async fn many(db: &mut impl Db) -> Result<Vec<ClusterRecord>> {
-    db.all(select!("ORDER BY name"), READING).await?.iter().map(cluster).collect()
+async fn fetch_all(db: &mut impl Db) -> Result<Vec<ClusterRecord>> {
+    db.all(select!("ORDER BY name"), READING).await?.iter().map(cluster_from_row).collect()
 }
 
-async fn one(db: &mut impl Db, query: Query) -> Result<Option<ClusterRecord>> {
-    db.optional(query, READING).await?.as_ref().map(cluster).transpose()
+async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<ClusterRecord>> {
+    db.optional(query, READING).await?.as_ref().map(cluster_from_row).transpose()
 }
 
 fn by_id(id: &ClusterId) -> Query {
@@ -68,7 +68,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn clusters(&self) -> Result<Vec<ClusterRecord>> {
-        many(&mut self.reader()).await
+        fetch_all(&mut self.reader()).await
     }
 
     /// The cluster of this id.
@@ -76,7 +76,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn cluster(&self, id: &ClusterId) -> Result<Option<ClusterRecord>> {
-        one(&mut self.reader(), by_id(id)).await
+        fetch_optional(&mut self.reader(), by_id(id)).await
     }
 
     /// The cluster of this name, whatever its case.
@@ -84,7 +84,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn cluster_by_name(&self, name: &str) -> Result<Option<ClusterRecord>> {
-        one(&mut self.reader(), by_name(name)).await
+        fetch_optional(&mut self.reader(), by_name(name)).await
     }
 }
 
@@ -94,7 +94,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn clusters(&mut self) -> Result<Vec<ClusterRecord>> {
-        many(self).await
+        fetch_all(self).await
     }
 
     /// The cluster of this id, as this change sees it.
@@ -102,7 +102,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn cluster(&mut self, id: &ClusterId) -> Result<Option<ClusterRecord>> {
-        one(self, by_id(id)).await
+        fetch_optional(self, by_id(id)).await
     }
 
     /// The cluster of this name, whatever its case, as this change sees it.
@@ -110,7 +110,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn cluster_by_name(&mut self, name: &str) -> Result<Option<ClusterRecord>> {
-        one(self, by_name(name)).await
+        fetch_optional(self, by_name(name)).await
     }
 
     /// Takes a cluster under management; false when one of this id is there already, which stays as it is.
@@ -121,21 +121,21 @@ impl Tx {
         if self.optional(by_id(&new.id), READING).await?.is_some() {
             return Ok(false);
         }
-        self.part().await?;
-        let result = self.insert_cluster_parts(new).await;
-        self.end_part(result).await?;
+        self.savepoint().await?;
+        let result = self.insert_cluster_inner(new).await;
+        self.end_savepoint(result).await?;
         Ok(true)
     }
 
-    async fn insert_cluster_parts(&mut self, new: &ClusterRecord) -> Result<()> {
+    async fn insert_cluster_inner(&mut self, new: &ClusterRecord) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO clusters (id, name, scheme, reach, version, token, quota, created_at, adopted, access)
              VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         )
         .bind(new.id.as_str())
         .bind(new.name.as_str())
-        .bind(cells::word("scheme", &new.scheme)?)
-        .bind(cells::word("reach", &new.reach)?)
+        .bind(cells::variant_name("scheme", &new.scheme)?)
+        .bind(cells::variant_name("reach", &new.reach)?)
         .bind(new.version.to_string())
         .bind(new.token.as_str())
         .bind(new.quota.to_string())
@@ -163,7 +163,7 @@ impl Tx {
             self.execute(query, "adding a member").await?;
             // What an earlier member left there is this one's now.
             if let Some(host) = &member.host {
-                self.void_host_tasks(host).await?;
+                self.delete_tasks_of_host(host).await?;
             }
         }
         Ok(())
@@ -177,25 +177,25 @@ impl Tx {
         if self.optional(by_id(id), READING).await?.is_none() {
             return Err(StoreError::not_found("cluster", id));
         }
-        self.part().await?;
+        self.savepoint().await?;
         let result = async {
             let query = sqlx::query("DELETE FROM cluster_members WHERE cluster = ?").bind(id.as_str());
             self.execute(query, "replacing members").await?;
             self.insert_members(id, members).await
         }
         .await;
-        self.end_part(result).await
+        self.end_savepoint(result).await
     }
 
     /// Sets the quota in bytes and the `initial-cluster-token`. `None` keeps the current value.
     ///
     /// # Errors
     /// `NotFound`.
-    pub async fn update_cluster(&mut self, id: &ClusterId, quota: Option<Wide>, token: Option<&str>) -> Result<()> {
+    pub async fn update_cluster(&mut self, id: &ClusterId, quota: Option<JsonU64>, token: Option<&str>) -> Result<()> {
         let query =
             sqlx::query("UPDATE clusters SET quota = coalesce(?, quota), token = coalesce(?, token) WHERE id = ?");
         let query = query.bind(quota.map(|quota| quota.to_string())).bind(token).bind(id.as_str());
-        self.change(query, "changing a cluster", || StoreError::not_found("cluster", id)).await
+        self.execute_one(query, "changing a cluster", || StoreError::not_found("cluster", id)).await
     }
 
     /// Sets the etcd version.
@@ -205,7 +205,7 @@ impl Tx {
     pub async fn set_cluster_version(&mut self, id: &ClusterId, version: Version) -> Result<()> {
         let query = sqlx::query("UPDATE clusters SET version = ? WHERE id = ?");
         let query = query.bind(version.to_string()).bind(id.as_str());
-        self.change(query, "changing a cluster's version", || StoreError::not_found("cluster", id)).await
+        self.execute_one(query, "changing a cluster's version", || StoreError::not_found("cluster", id)).await
     }
 
     /// Sets the connection mode, and the credentials unless they are `None`.
@@ -215,12 +215,13 @@ impl Tx {
     pub async fn set_cluster_connection(
         &mut self,
         id: &ClusterId,
-        reach: Reach,
+        mode: ConnectionMode,
         access: Option<&SecretId>,
     ) -> Result<()> {
         let query = sqlx::query("UPDATE clusters SET reach = ?, access = coalesce(?, access) WHERE id = ?");
-        let query = query.bind(cells::word("reach", &reach)?).bind(access.map(SecretId::as_str)).bind(id.as_str());
-        self.change(query, "changing a cluster's connection", || StoreError::not_found("cluster", id)).await
+        let query =
+            query.bind(cells::variant_name("reach", &mode)?).bind(access.map(SecretId::as_str)).bind(id.as_str());
+        self.execute_one(query, "changing a cluster's connection", || StoreError::not_found("cluster", id)).await
     }
 
     /// Takes back what an operation registered, which claims the cluster itself; one that is not there is fine. An operation
@@ -228,13 +229,13 @@ impl Tx {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn take_back_cluster(&mut self, id: &ClusterId) -> Result<()> {
+    pub async fn unregister_cluster(&mut self, id: &ClusterId) -> Result<()> {
         if self.cluster(id).await?.is_none() {
             return Ok(());
         }
         self.delete_open_approvals_of(id).await?;
         let query = sqlx::query("DELETE FROM clusters WHERE id = ?").bind(id.as_str());
-        self.change(query, "rolling back a cluster registration", || StoreError::not_found("cluster", id)).await
+        self.execute_one(query, "rolling back a cluster registration", || StoreError::not_found("cluster", id)).await
     }
 
     /// Forgets a cluster with its members, its events, what was noted about it and the rules for its keys: it never comes back under
@@ -244,19 +245,19 @@ impl Tx {
     /// `NotFound`; `Claimed` by an unfinished operation.
     pub async fn delete_cluster(&mut self, id: &ClusterId) -> Result<()> {
         let record = self.cluster(id).await?.ok_or_else(|| StoreError::not_found("cluster", id))?;
-        if let Some(by) = self.claim_of_cluster(Some(id), &record.name).await? {
-            return Err(StoreError::Claimed { by, what: format!("cluster {}", record.name) });
+        if let Some(holder) = self.claim_of_cluster(Some(id), &record.name).await? {
+            return Err(StoreError::Claimed { holder, object: format!("cluster {}", record.name) });
         }
-        self.part().await?;
+        self.savepoint().await?;
         let result = async {
             self.delete_key_rules_of(id).await?;
             self.delete_notes_of(id).await?;
             self.delete_certificates(id).await?;
             self.delete_open_approvals_of(id).await?;
             let query = sqlx::query("DELETE FROM clusters WHERE id = ?").bind(id.as_str());
-            self.change(query, "removing a cluster", || StoreError::not_found("cluster", id)).await
+            self.execute_one(query, "removing a cluster", || StoreError::not_found("cluster", id)).await
         }
         .await;
-        self.end_part(result).await
+        self.end_savepoint(result).await
     }
 }

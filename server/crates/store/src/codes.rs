@@ -40,7 +40,7 @@ impl Tx {
     pub async fn insert_code(&mut self, code: &CodeRow) -> Result<()> {
         let query = sqlx::query("INSERT INTO codes (hash, purpose, user, expires_at) VALUES (?, ?, ?, ?)")
             .bind(code.hash.as_str())
-            .bind(cells::word("purpose", &code.purpose)?)
+            .bind(cells::variant_name("purpose", &code.purpose)?)
             .bind(code.user.as_ref().map(UserId::as_str))
             .bind(code.expires_at.0);
         self.execute(query, "saving a one-time code").await?;
@@ -57,14 +57,14 @@ impl Tx {
             "DELETE FROM codes WHERE hash = ? AND purpose = ? AND expires_at > ? RETURNING hash, user, expires_at",
         )
         .bind(hash)
-        .bind(cells::word("purpose", &purpose)?)
+        .bind(cells::variant_name("purpose", &purpose)?)
         .bind(now.0);
         let Some(row) = self.optional(query, "redeeming a one-time code").await? else { return Ok(None) };
         Ok(Some(CodeRow {
             hash: row.cell("hash")?,
             purpose,
             user: row.parsed_opt("user")?,
-            expires_at: row.at("expires_at")?,
+            expires_at: row.timestamp("expires_at")?,
         }))
     }
 
@@ -73,8 +73,8 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn delete_codes_for_setup(&mut self) -> Result<u64> {
-        let query =
-            sqlx::query("DELETE FROM codes WHERE purpose = ?").bind(cells::word("purpose", &CodePurpose::Setup)?);
+        let query = sqlx::query("DELETE FROM codes WHERE purpose = ?")
+            .bind(cells::variant_name("purpose", &CodePurpose::Setup)?);
         self.execute(query, "deleting one-time codes").await
     }
 

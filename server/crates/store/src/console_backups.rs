@@ -4,20 +4,20 @@
 use crate::{
     Result, Store, StoreError, Tx,
     cells::{self, Cells},
-    copies::{CopyStamp, STAMP},
+    database_backup::{BackupStamp, STAMP_SETTING},
     tx::{Db, Query},
 };
 use quorate_domain::{
     ConsoleBackupId, Timestamp, VaultId,
     console_backup::{ConsoleBackup, ConsoleSchedule},
+    json_u64::JsonU64,
     snapshots::SnapshotState,
-    wide::Wide,
 };
 use sqlx::sqlite::SqliteRow;
 
 const READING: &str = "reading console backups";
 /// Of failures, and of files elsewhere, so many are remembered.
-const REMEMBERED: i64 = 20;
+const MAX_UNMANAGED_RECORDS: i64 = 20;
 
 macro_rules! select {
     ($tail:literal) => {
@@ -28,23 +28,23 @@ macro_rules! select {
     };
 }
 
-fn backup(row: &SqliteRow) -> Result<ConsoleBackup> {
+fn backup_from_row(row: &SqliteRow) -> Result<ConsoleBackup> {
     Ok(ConsoleBackup {
         id: row.parsed("id")?,
         vault: row.parsed_opt("vault")?,
         name: row.cell("name")?,
-        state: row.word("state")?,
-        at: row.at("at")?,
+        state: row.variant("state")?,
+        at: row.timestamp("at")?,
         actor: row.cell("actor")?,
-        bytes: Wide(u64::try_from(row.cell::<i64>("bytes")?).unwrap_or_default()),
+        bytes: JsonU64(u64::try_from(row.cell::<i64>("bytes")?).unwrap_or_default()),
         sha256: row.cell("sha256")?,
         encrypted: row.cell("encrypted")?,
         problem: row.cell("problem")?,
     })
 }
 
-async fn many(db: &mut impl Db, query: Query) -> Result<Vec<ConsoleBackup>> {
-    db.all(query, READING).await?.iter().map(backup).collect()
+async fn fetch_all(db: &mut impl Db, query: Query) -> Result<Vec<ConsoleBackup>> {
+    db.all(query, READING).await?.iter().map(backup_from_row).collect()
 }
 
 impl Store {
@@ -53,7 +53,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn console_backups(&self, limit: u32) -> Result<Vec<ConsoleBackup>> {
-        many(&mut self.reader(), select!("ORDER BY at DESC, rowid DESC LIMIT ?").bind(limit)).await
+        fetch_all(&mut self.reader(), select!("ORDER BY at DESC, rowid DESC LIMIT ?").bind(limit)).await
     }
 
     /// The newest copy in a state.
@@ -62,15 +62,15 @@ impl Store {
     /// The database failed.
     pub async fn newest_console_backup(&self, state: SnapshotState) -> Result<Option<ConsoleBackup>> {
         let query = select!("WHERE state = ? ORDER BY at DESC, rowid DESC LIMIT 1").bind(state.as_str());
-        Ok(many(&mut self.reader(), query).await?.pop())
+        Ok(fetch_all(&mut self.reader(), query).await?.pop())
     }
 
     /// Those that are being made, oldest first.
     ///
     /// # Errors
     /// The database failed.
-    pub async fn console_backups_taking(&self) -> Result<Vec<ConsoleBackup>> {
-        many(&mut self.reader(), select!("WHERE state = 'taking' ORDER BY at, rowid")).await
+    pub async fn console_backups_in_progress(&self) -> Result<Vec<ConsoleBackup>> {
+        fetch_all(&mut self.reader(), select!("WHERE state = 'taking' ORDER BY at, rowid")).await
     }
 
     /// The good ones in a vault, newest first.
@@ -79,7 +79,7 @@ impl Store {
     /// The database failed.
     pub async fn console_backups_in(&self, vault: &VaultId) -> Result<Vec<ConsoleBackup>> {
         let query = select!("WHERE vault = ? AND state = 'good' ORDER BY at DESC, rowid DESC").bind(vault.as_str());
-        many(&mut self.reader(), query).await
+        fetch_all(&mut self.reader(), query).await
     }
 
     /// When they are made by themselves; none where nobody ever said.
@@ -91,9 +91,9 @@ impl Store {
         let row = self.reader().optional(query, READING).await?;
         let schedule = |row: SqliteRow| {
             Ok(ConsoleSchedule {
-                given: row.json("given")?,
-                next_at: row.at_opt("next_at")?,
-                last_at: row.at_opt("last_at")?,
+                settings: row.json("given")?,
+                next_at: row.timestamp_opt("next_at")?,
+                last_at: row.timestamp_opt("last_at")?,
             })
         };
         row.map(schedule).transpose()
@@ -103,8 +103,8 @@ impl Store {
     ///
     /// # Errors
     /// `Corrupt` when it says something else.
-    pub async fn copy_stamp(&self) -> Result<Option<CopyStamp>> {
-        self.setting(STAMP).await
+    pub async fn backup_stamp(&self) -> Result<Option<BackupStamp>> {
+        self.setting(STAMP_SETTING).await
     }
 }
 
@@ -136,22 +136,22 @@ impl Tx {
     ///
     /// # Errors
     /// `NotFound`.
-    pub async fn end_console_backup(&mut self, ended: &ConsoleBackup) -> Result<()> {
+    pub async fn finish_console_backup(&mut self, backup: &ConsoleBackup) -> Result<()> {
         let query =
             sqlx::query("UPDATE console_backups SET state = ?, bytes = ?, sha256 = ?, problem = ? WHERE id = ?")
-                .bind(ended.state.as_str())
-                .bind(i64::try_from(ended.bytes.0).unwrap_or(i64::MAX))
-                .bind(ended.sha256.as_str())
-                .bind(ended.problem.as_str())
-                .bind(ended.id.as_str());
-        self.change(query, "completing a console backup", || StoreError::not_found("console backup", &ended.id))
+                .bind(backup.state.as_str())
+                .bind(i64::try_from(backup.bytes.0).unwrap_or(i64::MAX))
+                .bind(backup.sha256.as_str())
+                .bind(backup.problem.as_str())
+                .bind(backup.id.as_str());
+        self.execute_one(query, "completing a console backup", || StoreError::not_found("console backup", &backup.id))
             .await?;
         let query = sqlx::query(
             "DELETE FROM console_backups WHERE id IN (SELECT id FROM (
                  SELECT id, ROW_NUMBER() OVER (PARTITION BY state ORDER BY at DESC, rowid DESC) AS nth
                  FROM console_backups WHERE state = 'failed' OR (state = 'good' AND vault IS NULL)) WHERE nth > ?)",
         );
-        self.execute(query.bind(REMEMBERED), "deleting console backup records").await?;
+        self.execute(query.bind(MAX_UNMANAGED_RECORDS), "deleting console backup records").await?;
         Ok(())
     }
 
@@ -161,7 +161,8 @@ impl Tx {
     /// `NotFound`.
     pub async fn delete_console_backup(&mut self, id: &ConsoleBackupId) -> Result<()> {
         let query = sqlx::query("DELETE FROM console_backups WHERE id = ?").bind(id.as_str());
-        self.change(query, "deleting a console backup record", || StoreError::not_found("console backup", id)).await
+        self.execute_one(query, "deleting a console backup record", || StoreError::not_found("console backup", id))
+            .await
     }
 
     /// Says when copies are made by themselves.
@@ -174,8 +175,8 @@ impl Tx {
              ON CONFLICT (id) DO UPDATE SET vault = excluded.vault, given = excluded.given, next_at = excluded.next_at,
                  last_at = excluded.last_at",
         )
-        .bind(new.given.vault.as_str())
-        .bind(cells::json("given", &new.given)?)
+        .bind(new.settings.vault.as_str())
+        .bind(cells::json("given", &new.settings)?)
         .bind(new.next_at.map(|at| at.0))
         .bind(new.last_at.map(|at| at.0));
         self.execute(query, "saving the console backup schedule").await?;
@@ -186,7 +187,7 @@ impl Tx {
     ///
     /// # Errors
     /// `NotFound` when somebody else began it, or changed when, meanwhile.
-    pub async fn begin_console_schedule(
+    pub async fn start_scheduled_console_backup(
         &mut self,
         due: Timestamp,
         last_at: Timestamp,
@@ -196,14 +197,14 @@ impl Tx {
             .bind(due.0)
             .bind(last_at.0)
             .bind(next_at.map(|at| at.0));
-        self.change(query, "starting a console backup", || StoreError::not_found("scheduled run at", due.0)).await
+        self.execute_one(query, "starting a console backup", || StoreError::not_found("scheduled run at", due.0)).await
     }
 
     /// From now on this database is worked with: it does not say any more that it is a copy.
     ///
     /// # Errors
     /// The database failed.
-    pub async fn drop_copy_stamp(&mut self) -> Result<bool> {
-        self.delete_setting(STAMP).await
+    pub async fn delete_backup_stamp(&mut self) -> Result<bool> {
+        self.delete_setting(STAMP_SETTING).await
     }
 }

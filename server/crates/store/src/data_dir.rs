@@ -30,11 +30,11 @@ impl DataDirLock {
     pub fn acquire(data_dir: &Path) -> Result<Self> {
         prepare(data_dir)?;
         let path = data_dir.join(SERVE_LOCK);
-        let mut file = lock_file(&path)?;
+        let mut file = open_private_file(&path)?;
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                return Err(StoreError::Locked { path: data_dir.to_owned(), holder: holder(&mut file) });
+                return Err(StoreError::Locked { path: data_dir.to_owned(), holder: describe_holder(&mut file) });
             }
             Err(TryLockError::Error(source)) => return Err(StoreError::io("locking", &path)(source)),
         }
@@ -49,7 +49,7 @@ fn write_holder(file: &mut File) -> io::Result<()> {
     writeln!(file, "{}", std::process::id())
 }
 
-fn holder(file: &mut File) -> String {
+fn describe_holder(file: &mut File) -> String {
     let mut text = String::new();
     match file.take(20).read_to_string(&mut text).ok().and_then(|_| text.trim().parse::<u32>().ok()) {
         Some(pid) => format!("process {pid}"),
@@ -57,7 +57,7 @@ fn holder(file: &mut File) -> String {
     }
 }
 
-fn lock_file(path: &Path) -> Result<File> {
+fn open_private_file(path: &Path) -> Result<File> {
     OpenOptions::new()
         .read(true)
         .write(true)
@@ -81,7 +81,7 @@ pub(crate) fn prepare(data_dir: &Path) -> Result<()> {
 /// Waits for the other one, so it belongs on a blocking thread.
 pub(crate) fn lock_for_open(data_dir: &Path) -> Result<File> {
     let path = data_dir.join(OPEN_LOCK);
-    let file = lock_file(&path)?;
+    let file = open_private_file(&path)?;
     file.lock().map_err(StoreError::io("locking", &path))?;
     Ok(file)
 }
@@ -90,7 +90,7 @@ pub(crate) fn lock_for_open(data_dir: &Path) -> Result<File> {
 pub(crate) fn prepare_database(data_dir: &Path) -> Result<PathBuf> {
     let path = data_dir.join(DATABASE_FILE);
     if !path.exists() {
-        lock_file(&path)?;
+        open_private_file(&path)?;
     }
     Ok(path)
 }
@@ -101,7 +101,7 @@ pub(crate) fn sync(data_dir: &Path) -> Result<()> {
 }
 
 /// The file beside another whose name goes on with `suffix`.
-pub(crate) fn beside(path: &Path, suffix: &str) -> PathBuf {
+pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()

@@ -14,10 +14,10 @@ use sqlx::sqlite::SqliteRow;
 const READING: &str = "reading defragmentation schedules";
 const SAVING: &str = "saving a defragmentation schedule";
 
-fn schedule(row: &SqliteRow) -> Result<DefragSchedule> {
+fn schedule_from_row(row: &SqliteRow) -> Result<DefragSchedule> {
     Ok(DefragSchedule {
         settings: row.json("settings")?,
-        next_at: row.at_opt("next_at")?,
+        next_at: row.timestamp_opt("next_at")?,
         last_run: row.json("last_run")?,
     })
 }
@@ -29,7 +29,7 @@ impl Store {
     /// The database failed.
     pub async fn defrag_schedule(&self, cluster: &ClusterId) -> Result<Option<DefragSchedule>> {
         let query = sqlx::query("SELECT * FROM defrag_schedules WHERE cluster = ?").bind(cluster.as_str());
-        self.reader().optional(query, READING).await?.as_ref().map(schedule).transpose()
+        self.reader().optional(query, READING).await?.as_ref().map(schedule_from_row).transpose()
     }
 
     /// The schedules whose next run is at or before `now`.
@@ -39,7 +39,7 @@ impl Store {
     pub async fn due_defrag_schedules(&self, now: Timestamp) -> Result<Vec<(ClusterId, DefragSchedule)>> {
         let query = sqlx::query("SELECT * FROM defrag_schedules WHERE next_at <= ? ORDER BY next_at").bind(now.0);
         let rows = self.reader().all(query, READING).await?;
-        rows.iter().map(|row| Ok((row.parsed("cluster")?, schedule(row)?))).collect()
+        rows.iter().map(|row| Ok((row.parsed("cluster")?, schedule_from_row(row)?))).collect()
     }
 }
 

@@ -7,7 +7,9 @@ use crate::{
     cells::{self, Cells},
     tx::{Db, Query},
 };
-use quorate_domain::{ClusterId, HostId, Seen, Timestamp, ids::DrillId, snapshots::Drill, wide::Wide};
+use quorate_domain::{
+    ClusterId, ClusterVisibility, HostId, Timestamp, ids::DrillId, json_u64::JsonU64, snapshots::Drill,
+};
 use sqlx::sqlite::SqliteRow;
 
 const READING: &str = "reading restore drills";
@@ -23,7 +25,7 @@ macro_rules! select {
     };
 }
 
-fn drill(row: &SqliteRow) -> Result<Drill> {
+fn drill_from_row(row: &SqliteRow) -> Result<Drill> {
     let millis: Option<i64> = row.cell("recovered_millis")?;
     let content: Option<String> = row.cell("content")?;
     Ok(Drill {
@@ -31,25 +33,25 @@ fn drill(row: &SqliteRow) -> Result<Drill> {
         snapshot: row.parsed("snapshot")?,
         snapshot_name: row.cell("snapshot_name")?,
         cluster: row.parsed_opt("cluster")?,
-        at: row.at("at")?,
-        ended_at: row.at_opt("ended_at")?,
-        recovered_millis: millis.map(|millis| Wide(u64::try_from(millis).unwrap_or_default())),
+        at: row.timestamp("at")?,
+        ended_at: row.timestamp_opt("ended_at")?,
+        recovered_millis: millis.map(|millis| JsonU64(u64::try_from(millis).unwrap_or_default())),
         content: content.map(|text| cells::from_json("content", &text)).transpose()?,
         problem: row.cell("problem")?,
         actor: row.cell("actor")?,
         host: row.parsed_opt("host")?,
         host_name: row.cell("host_name")?,
-        left: row.cell("left_there")?,
+        needs_cleanup: row.cell("left_there")?,
         cancelled: row.cell("cancelled")?,
     })
 }
 
-async fn one(db: &mut impl Db, query: Query) -> Result<Option<Drill>> {
-    db.optional(query, READING).await?.as_ref().map(drill).transpose()
+async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<Drill>> {
+    db.optional(query, READING).await?.as_ref().map(drill_from_row).transpose()
 }
 
 /// The newest drill of each cluster that is under management that ended and was not cancelled; `well`: and found nothing wrong.
-pub(crate) async fn newest_of_all(db: &mut impl Db, well: bool) -> Result<Vec<Drill>> {
+pub(crate) async fn newest_per_cluster(db: &mut impl Db, successful_only: bool) -> Result<Vec<Drill>> {
     let query = select!(
         "WHERE rowid IN (SELECT (
              SELECT d.rowid FROM drills d
@@ -57,7 +59,7 @@ pub(crate) async fn newest_of_all(db: &mut impl Db, well: bool) -> Result<Vec<Dr
              ORDER BY d.at DESC, d.rowid DESC LIMIT 1
          ) FROM clusters)"
     );
-    db.all(query.bind(well), READING).await?.iter().map(drill).collect()
+    db.all(query.bind(successful_only), READING).await?.iter().map(drill_from_row).collect()
 }
 
 impl Store {
@@ -74,15 +76,20 @@ impl Store {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn drills(&self, cluster: Option<&ClusterId>, seen: &Seen, limit: u32) -> Result<Vec<Drill>> {
+    pub async fn drills(
+        &self,
+        cluster: Option<&ClusterId>,
+        visibility: &ClusterVisibility,
+        limit: u32,
+    ) -> Result<Vec<Drill>> {
         let query = select!(
             "WHERE (?1 IS NULL OR of_cluster = ?1)
                  AND (of_cluster IS NULL OR (of_cluster IN (SELECT value FROM json_each(?3))) = ?4)
              ORDER BY at DESC, rowid DESC LIMIT ?2"
         );
         let query = query.bind(cluster.map(|id| id.as_str().to_owned())).bind(limit);
-        let query = cells::bind_seen(query, seen)?;
-        self.reader().all(query, READING).await?.iter().map(drill).collect()
+        let query = cells::bind_visibility(query, visibility)?;
+        self.reader().all(query, READING).await?.iter().map(drill_from_row).collect()
     }
 
     /// The drill of this id.
@@ -90,7 +97,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn drill(&self, id: &DrillId) -> Result<Option<Drill>> {
-        one(&mut self.reader(), select!("WHERE id = ?").bind(id.as_str())).await
+        fetch_optional(&mut self.reader(), select!("WHERE id = ?").bind(id.as_str())).await
     }
 
     /// All that run: at boot, those that an ended console left.
@@ -99,28 +106,28 @@ impl Store {
     /// The database failed.
     pub async fn drills_running(&self) -> Result<Vec<Drill>> {
         let query = select!("WHERE ended_at IS NULL ORDER BY at, rowid");
-        self.reader().all(query, READING).await?.iter().map(drill).collect()
+        self.reader().all(query, READING).await?.iter().map(drill_from_row).collect()
     }
 
     /// Those that ended and of which something may still be on a host that is registered, oldest first.
     ///
     /// # Errors
     /// The database failed.
-    pub async fn drills_left(&self) -> Result<Vec<Drill>> {
+    pub async fn drills_with_leftovers(&self) -> Result<Vec<Drill>> {
         let query = select!("WHERE left_there <> 0 AND host IS NOT NULL AND ended_at IS NOT NULL ORDER BY at, rowid");
-        self.reader().all(query, READING).await?.iter().map(drill).collect()
+        self.reader().all(query, READING).await?.iter().map(drill_from_row).collect()
     }
 
     /// The newest drill of a cluster that ended and was not cancelled; `well`: and found nothing wrong.
     ///
     /// # Errors
     /// The database failed.
-    pub async fn newest_drill(&self, cluster: &ClusterId, well: bool) -> Result<Option<Drill>> {
+    pub async fn newest_drill(&self, cluster: &ClusterId, successful_only: bool) -> Result<Option<Drill>> {
         let query = select!(
             "WHERE cluster = ? AND ended_at IS NOT NULL AND NOT cancelled AND (NOT ? OR problem = '')
              ORDER BY at DESC, rowid DESC LIMIT 1"
         );
-        one(&mut self.reader(), query.bind(cluster.as_str()).bind(well)).await
+        fetch_optional(&mut self.reader(), query.bind(cluster.as_str()).bind(successful_only)).await
     }
 }
 
@@ -143,7 +150,7 @@ impl Tx {
         .bind(new.actor.clone())
         .bind(new.host.as_ref().map(HostId::as_str))
         .bind(new.host_name.clone())
-        .bind(new.left);
+        .bind(new.needs_cleanup);
         self.execute(query, "starting a restore drill").await?;
         Ok(())
     }
@@ -152,9 +159,9 @@ impl Tx {
     ///
     /// # Errors
     /// `NotFound` when it has ended already.
-    pub async fn end_drill(&mut self, ended: &Drill, ended_at: Timestamp) -> Result<()> {
-        let millis = ended.recovered_millis.map(|millis| i64::try_from(millis.0).unwrap_or(i64::MAX));
-        let content = ended.content.as_ref().map(|content| cells::json("content", content)).transpose()?;
+    pub async fn finish_drill(&mut self, drill: &Drill, ended_at: Timestamp) -> Result<()> {
+        let millis = drill.recovered_millis.map(|millis| i64::try_from(millis.0).unwrap_or(i64::MAX));
+        let content = drill.content.as_ref().map(|content| cells::json("content", content)).transpose()?;
         let query = sqlx::query(
             "UPDATE drills SET ended_at = ?, recovered_millis = ?, content = ?, problem = ?, left_there = ?, cancelled = ?
              WHERE id = ? AND ended_at IS NULL",
@@ -162,12 +169,14 @@ impl Tx {
         .bind(ended_at.0)
         .bind(millis)
         .bind(content)
-        .bind(ended.problem.clone())
-        .bind(ended.left)
-        .bind(ended.cancelled)
-        .bind(ended.id.as_str());
-        self.change(query, "completing a restore drill", || StoreError::not_found("running restore drill", &ended.id))
-            .await
+        .bind(drill.problem.clone())
+        .bind(drill.needs_cleanup)
+        .bind(drill.cancelled)
+        .bind(drill.id.as_str());
+        self.execute_one(query, "completing a restore drill", || {
+            StoreError::not_found("running restore drill", &drill.id)
+        })
+        .await
     }
 
     /// Records that an interrupted drill is started again.
@@ -176,16 +185,16 @@ impl Tx {
     /// `NotFound`.
     pub async fn mark_drill_restarted(&mut self, id: &DrillId) -> Result<()> {
         let query = sqlx::query("UPDATE drills SET restarted = 1 WHERE id = ?").bind(id.as_str());
-        self.change(query, "restarting a restore drill", || StoreError::not_found("restore drill", id)).await
+        self.execute_one(query, "restarting a restore drill", || StoreError::not_found("restore drill", id)).await
     }
 
     /// Notes that nothing of a drill is on its host any more.
     ///
     /// # Errors
     /// `NotFound`.
-    pub async fn drill_left_nothing(&mut self, id: &DrillId) -> Result<()> {
+    pub async fn mark_drill_cleaned_up(&mut self, id: &DrillId) -> Result<()> {
         let query = sqlx::query("UPDATE drills SET left_there = 0 WHERE id = ?").bind(id.as_str());
-        self.change(query, "recording the leftover files of a restore drill", || {
+        self.execute_one(query, "recording the leftover files of a restore drill", || {
             StoreError::not_found("restore drill", id)
         })
         .await

@@ -18,44 +18,44 @@ pub enum StoreError {
     #[error("the disk of the data directory is full; free some space")]
     DiskFull,
     /// A unique name, address or id is taken, or something still refers to the row.
-    #[error("{what}")]
+    #[error("{message}")]
     Conflict {
         /// The field that clashes (`name`, `target`, `host` …), or empty.
         field: &'static str,
         /// What clashes, as a sentence.
-        what: String,
+        message: String,
     },
     /// An unfinished operation holds what this change needs.
-    #[error("{what} is locked by the unfinished operation {by}")]
+    #[error("{object} is locked by the unfinished operation {holder}")]
     Claimed {
         /// The holder.
-        by: OperationId,
+        holder: OperationId,
         /// What it holds: `host lab1`, `cluster demo`.
-        what: String,
+        object: String,
     },
     /// The row that was to be changed, or one that it refers to, is not there.
-    #[error("{what} not found")]
+    #[error("{object} not found")]
     NotFound {
         /// What is missing: `user u-…`.
-        what: String,
+        object: String,
     },
     /// The entry may not follow what is in the operation's log; nothing was written.
-    #[error("invalid log entry for operation {operation}: {why}")]
+    #[error("invalid log entry for operation {operation}: {reason}")]
     IllegalOrder {
         /// The operation.
         operation: OperationId,
         /// Both sides, in words.
-        why: String,
+        reason: String,
     },
     /// A row holds what this console cannot read.
-    #[error("invalid data in the database: {what}")]
+    #[error("invalid data in the database: {detail}")]
     Corrupt {
         /// Where and why.
-        what: String,
+        detail: String,
     },
     /// An earlier fault ended this transaction; nothing of it was kept.
     #[error("the transaction was rolled back after an earlier error")]
-    Spoiled,
+    Aborted,
     /// There is a database, and not the key that opens its secrets. Nothing was written.
     #[error(
         "the database {} exists but its master key {} is missing; restore the key from your copy (nothing was \
@@ -93,18 +93,18 @@ pub enum StoreError {
         path: PathBuf,
     },
     /// There is nothing that a key could be changed of.
-    #[error("{} has no {what}, so there is nothing to rotate", path.display())]
+    #[error("{} has no {missing}, so there is nothing to rotate", path.display())]
     NothingToRotate {
         /// Where was looked.
         path: PathBuf,
         /// What is not there.
-        what: &'static str,
+        missing: &'static str,
     },
     /// A sealed value does not open: it was moved from another row or was altered.
-    #[error("cannot decrypt {what}: the value was modified or moved from another row")]
-    Unseal {
+    #[error("cannot decrypt {object}: the value was modified or moved from another row")]
+    Decrypt {
         /// Which value.
-        what: String,
+        object: String,
     },
     /// Another console runs on this data directory.
     #[error("another console ({holder}) uses {}; stop it first or use another data directory", path.display())]
@@ -121,16 +121,16 @@ pub enum StoreError {
         path: PathBuf,
     },
     /// What was to be restored is no whole copy of a console's database, or not one for here. Nothing was written.
-    #[error("{what}")]
-    Copy {
+    #[error("{message}")]
+    InvalidBackup {
         /// What is wrong with it, and what to do.
-        what: String,
+        message: String,
     },
     /// The file system refused.
-    #[error("{doing} {} failed", path.display())]
+    #[error("{action} {} failed", path.display())]
     Io {
         /// What was being done.
-        doing: &'static str,
+        action: &'static str,
         /// With what.
         path: PathBuf,
         /// Why.
@@ -138,10 +138,10 @@ pub enum StoreError {
         source: io::Error,
     },
     /// Any other fault of the database.
-    #[error("{doing} failed")]
+    #[error("{action} failed")]
     Driver {
         /// What was being done.
-        doing: &'static str,
+        action: &'static str,
         /// Why.
         #[source]
         source: sqlx::Error,
@@ -167,31 +167,31 @@ const UNIQUE_RULES: [(&str, &str, &str); 14] = [
 ];
 
 impl StoreError {
-    pub(crate) fn io(doing: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
+    pub(crate) fn io(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
         let path = path.into();
         move |source| match source.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::DiskFull,
             io::ErrorKind::ReadOnlyFilesystem => Self::ReadOnly,
-            _ => Self::Io { doing, path, source },
+            _ => Self::Io { action, path, source },
         }
     }
 
     pub(crate) fn not_found(noun: &str, id: impl std::fmt::Display) -> Self {
-        Self::NotFound { what: format!("{noun} {id}") }
+        Self::NotFound { object: format!("{noun} {id}") }
     }
 
     /// What the driver's error means to a caller.
-    pub(crate) fn driver(doing: &'static str, source: sqlx::Error) -> Self {
+    pub(crate) fn driver(action: &'static str, source: sqlx::Error) -> Self {
         let sqlx::Error::Database(error) = &source else {
             return match source {
                 sqlx::Error::PoolTimedOut => Self::Busy,
-                source => Self::Driver { doing, source },
+                source => Self::Driver { action, source },
             };
         };
         match error.kind() {
-            ErrorKind::UniqueViolation => return unique(error.message()),
+            ErrorKind::UniqueViolation => return unique_violation(error.message()),
             ErrorKind::ForeignKeyViolation => {
-                return Self::NotFound { what: "referenced record".into() };
+                return Self::NotFound { object: "referenced record".into() };
             }
             _ => {}
         }
@@ -203,20 +203,20 @@ impl StoreError {
                 5 | 6 => Self::Busy,
                 8 => Self::ReadOnly,
                 13 => Self::DiskFull,
-                11 | 26 => Self::Corrupt { what: "the file is damaged or is not a database".into() },
-                _ => Self::Driver { doing, source },
+                11 | 26 => Self::Corrupt { detail: "the file is damaged or is not a database".into() },
+                _ => Self::Driver { action, source },
             },
-            None => Self::Driver { doing, source },
+            None => Self::Driver { action, source },
         }
     }
 
     /// Whether the same change may land later: the fault is the database's and not the change's own.
-    pub fn passes(&self) -> bool {
-        !self.is_refusal()
+    pub fn is_transient(&self) -> bool {
+        !self.is_rejection()
     }
 
     /// Whether it leaves a transaction as it was before the call.
-    pub(crate) fn is_refusal(&self) -> bool {
+    pub(crate) fn is_rejection(&self) -> bool {
         matches!(
             self,
             Self::Conflict { .. }
@@ -224,16 +224,16 @@ impl StoreError {
                 | Self::NotFound { .. }
                 | Self::IllegalOrder { .. }
                 | Self::Corrupt { .. }
-                | Self::Unseal { .. }
+                | Self::Decrypt { .. }
         )
     }
 }
 
-fn unique(message: &str) -> StoreError {
+fn unique_violation(message: &str) -> StoreError {
     let columns = message.rsplit(": ").next().unwrap_or(message);
     let first = columns.split(',').next().unwrap_or(columns).trim();
     match UNIQUE_RULES.iter().find(|(column, ..)| first.starts_with(column)) {
-        Some((_, field, what)) => StoreError::Conflict { field, what: (*what).to_owned() },
-        None => StoreError::Conflict { field: "", what: format!("duplicate value for {columns}") },
+        Some((_, field, text)) => StoreError::Conflict { field, message: (*text).to_owned() },
+        None => StoreError::Conflict { field: "", message: format!("duplicate value for {columns}") },
     }
 }

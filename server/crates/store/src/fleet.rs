@@ -17,8 +17,8 @@ use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;
 
 const READING: &str = "reading cluster metadata";
-const CHANGING: &str = "updating cluster metadata";
-const FILTERS: &str = "changing saved filters";
+const UPDATING: &str = "updating cluster metadata";
+const UPDATING_FILTERS: &str = "changing saved filters";
 
 /// What says how the backups of all clusters stand: at most one row a cluster in each list but `schedules`.
 #[derive(Clone, Debug, Default)]
@@ -26,22 +26,22 @@ pub struct BackupRows {
     /// All schedules.
     pub schedules: Vec<Schedule>,
     /// The newest good snapshot of each, uploads aside.
-    pub good: Vec<Snapshot>,
+    pub good_snapshots: Vec<Snapshot>,
     /// The newest one of each whatever became of it, uploads aside.
-    pub newest: Vec<Snapshot>,
+    pub newest_snapshots: Vec<Snapshot>,
     /// The newest drill of each that ended well.
-    pub drilled: Vec<Drill>,
+    pub successful_drills: Vec<Drill>,
     /// The newest drill of each that ended.
     pub drills: Vec<Drill>,
 }
 
-fn notes(row: &SqliteRow) -> Result<ClusterNotes> {
+fn notes_from_row(row: &SqliteRow) -> Result<ClusterNotes> {
     let maintenance: Option<String> = row.cell("maintenance")?;
     Ok(ClusterNotes {
         labels: row.json("labels")?,
         maintenance: maintenance.map(|text| cells::from_json("maintenance", &text)).transpose()?,
-        two_persons: row.cell("two_persons")?,
-        requests: row.count("requests")?,
+        two_person_rule: row.cell("two_persons")?,
+        requests: row.unsigned("requests")?,
     })
 }
 
@@ -59,10 +59,10 @@ macro_rules! select {
 
 async fn notes_of(db: &mut impl Db, id: &ClusterId) -> Result<ClusterNotes> {
     let row = db.optional(select!("WHERE cluster = ?").bind(id.as_str()), READING).await?;
-    Ok(row.as_ref().map(notes).transpose()?.unwrap_or_default())
+    Ok(row.as_ref().map(notes_from_row).transpose()?.unwrap_or_default())
 }
 
-async fn filters(db: &mut impl Db, user: &UserId) -> Result<Vec<SavedFilter>> {
+async fn fetch_filters(db: &mut impl Db, user: &UserId) -> Result<Vec<SavedFilter>> {
     let query = sqlx::query("SELECT name, query FROM saved_filters WHERE user = ? ORDER BY name").bind(user.as_str());
     let read = |row: &SqliteRow| Ok(SavedFilter { name: row.cell("name")?, query: row.cell("query")? });
     db.all(query, "reading saved filters").await?.iter().map(read).collect()
@@ -83,7 +83,7 @@ impl Store {
     /// The database failed.
     pub async fn all_notes(&self) -> Result<BTreeMap<ClusterId, ClusterNotes>> {
         let rows = self.reader().all(select!(""), READING).await?;
-        rows.iter().map(|row| Ok((row.parsed("cluster")?, notes(row)?))).collect()
+        rows.iter().map(|row| Ok((row.parsed("cluster")?, notes_from_row(row)?))).collect()
     }
 
     /// The filters of a user, by name.
@@ -91,7 +91,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn saved_filters(&self, user: &UserId) -> Result<Vec<SavedFilter>> {
-        filters(&mut self.reader(), user).await
+        fetch_filters(&mut self.reader(), user).await
     }
 
     /// The names of all hosts, in their order.
@@ -111,10 +111,10 @@ impl Store {
     pub async fn backup_rows(&self) -> Result<BackupRows> {
         Ok(BackupRows {
             schedules: self.schedules().await?,
-            good: snapshots::newest_of_all(&mut self.reader(), true).await?,
-            newest: snapshots::newest_of_all(&mut self.reader(), false).await?,
-            drilled: drills::newest_of_all(&mut self.reader(), true).await?,
-            drills: drills::newest_of_all(&mut self.reader(), false).await?,
+            good_snapshots: snapshots::newest_per_cluster(&mut self.reader(), true).await?,
+            newest_snapshots: snapshots::newest_per_cluster(&mut self.reader(), false).await?,
+            successful_drills: drills::newest_per_cluster(&mut self.reader(), true).await?,
+            drills: drills::newest_per_cluster(&mut self.reader(), false).await?,
         })
     }
 }
@@ -137,7 +137,7 @@ impl Tx {
             "INSERT INTO cluster_notes (cluster, labels) VALUES (?, ?)
              ON CONFLICT (cluster) DO UPDATE SET labels = excluded.labels",
         );
-        self.execute(query.bind(id.as_str()).bind(cells::json("labels", &labels)?), CHANGING).await?;
+        self.execute(query.bind(id.as_str()).bind(cells::json("labels", &labels)?), UPDATING).await?;
         Ok(())
     }
 
@@ -151,7 +151,7 @@ impl Tx {
              ON CONFLICT (cluster) DO UPDATE SET maintenance = excluded.maintenance",
         );
         let text = maintenance.map(|maintenance| cells::json("maintenance", maintenance)).transpose()?;
-        self.execute(query.bind(id.as_str()).bind(text), CHANGING).await?;
+        self.execute(query.bind(id.as_str()).bind(text), UPDATING).await?;
         Ok(())
     }
 
@@ -159,17 +159,17 @@ impl Tx {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn set_two_persons(&mut self, id: &ClusterId, on: bool) -> Result<()> {
+    pub async fn set_two_person_rule(&mut self, id: &ClusterId, enabled: bool) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO cluster_notes (cluster, two_persons) VALUES (?, ?)
              ON CONFLICT (cluster) DO UPDATE SET two_persons = excluded.two_persons",
         );
-        self.execute(query.bind(id.as_str()).bind(on), CHANGING).await?;
+        self.execute(query.bind(id.as_str()).bind(enabled), UPDATING).await?;
         Ok(())
     }
 
     pub(crate) async fn delete_notes_of(&mut self, id: &ClusterId) -> Result<()> {
-        self.execute(sqlx::query("DELETE FROM cluster_notes WHERE cluster = ?").bind(id.as_str()), CHANGING).await?;
+        self.execute(sqlx::query("DELETE FROM cluster_notes WHERE cluster = ?").bind(id.as_str()), UPDATING).await?;
         Ok(())
     }
 
@@ -178,7 +178,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn saved_filters(&mut self, user: &UserId) -> Result<Vec<SavedFilter>> {
-        filters(self, user).await
+        fetch_filters(self, user).await
     }
 
     /// Keeps a filter for a user, in place of one of its name.
@@ -190,7 +190,8 @@ impl Tx {
             "INSERT INTO saved_filters (user, name, query) VALUES (?, ?, ?)
              ON CONFLICT (user, name) DO UPDATE SET name = excluded.name, query = excluded.query",
         );
-        self.execute(query.bind(user.as_str()).bind(filter.name.clone()).bind(filter.query.clone()), FILTERS).await?;
+        self.execute(query.bind(user.as_str()).bind(filter.name.clone()).bind(filter.query.clone()), UPDATING_FILTERS)
+            .await?;
         Ok(())
     }
 
@@ -201,6 +202,6 @@ impl Tx {
     pub async fn delete_filter(&mut self, user: &UserId, name: &str) -> Result<()> {
         let query = sqlx::query("DELETE FROM saved_filters WHERE user = ? AND name = ?");
         let query = query.bind(user.as_str()).bind(name.to_owned());
-        self.change(query, FILTERS, || StoreError::not_found("filter", name)).await
+        self.execute_one(query, UPDATING_FILTERS, || StoreError::not_found("filter", name)).await
     }
 }

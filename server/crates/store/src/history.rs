@@ -5,7 +5,7 @@ use crate::{
     Result, Store, StoreError,
     cells::{self, Cells},
     data_dir,
-    store::{one_writer, reading},
+    store::{base_options, single_connection_pool},
     tx::{Db, Query},
 };
 use quorate_domain::{
@@ -66,7 +66,7 @@ impl MetricStore {
             .mode(0o600)
             .open(&path)
             .map_err(StoreError::io("opening", &path))?;
-        let pool = one_writer(reading(&path).journal_mode(SqliteJournalMode::Wal));
+        let pool = single_connection_pool(base_options(&path).journal_mode(SqliteJournalMode::Wal));
         pool.execute(SCHEMA).await.map_err(|error| StoreError::driver("opening metrics.db", error))?;
         Ok(Self(pool))
     }
@@ -100,7 +100,8 @@ impl MetricStore {
         let query =
             downsample!("SELECT").bind(cluster.as_str()).bind(step).bind(range.start(now).0 / 1000).bind(interval);
         let rows = query.fetch_all(&self.0).await;
-        rows.and_then(|rows| rows.iter().map(sample).collect()).map_err(|error| StoreError::driver(READING, error))
+        rows.and_then(|rows| rows.iter().map(sample_from_row).collect())
+            .map_err(|error| StoreError::driver(READING, error))
     }
 
     /// Deletes expired samples, also those of removed clusters. Works on one cluster at a time, so that charts need not wait.
@@ -133,7 +134,7 @@ impl MetricStore {
     }
 }
 
-fn sample(row: &SqliteRow) -> sqlx::Result<Sample> {
+fn sample_from_row(row: &SqliteRow) -> sqlx::Result<Sample> {
     let mut values = [None; Metric::ALL.len()];
     for (index, value) in values.iter_mut().enumerate() {
         *value = row.try_get(index + 2)?;
@@ -154,7 +155,11 @@ impl Store {
         );
         let rows = self.reader().all(query.bind(cluster.as_str()).bind(from.0), READING).await?;
         let mark = |row: &SqliteRow| {
-            Ok(MetricMark { at: row.at("at")?, text: row.cell("text")?, operation: row.parsed_opt("operation")? })
+            Ok(MetricMark {
+                at: row.timestamp("at")?,
+                text: row.cell("text")?,
+                operation: row.parsed_opt("operation")?,
+            })
         };
         rows.iter().map(mark).collect()
     }

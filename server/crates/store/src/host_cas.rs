@@ -9,7 +9,7 @@ use crate::{
 use quorate_domain::{
     HostCaId, HostId, Timestamp,
     host::{HostKey, Trust},
-    ssh_key::PublicHalf,
+    ssh_key::SshPublicKey,
 };
 use serde::{Deserialize, Serialize};
 use sqlx::sqlite::SqliteRow;
@@ -24,7 +24,7 @@ pub struct HostCaRow {
     /// The addresses that it may vouch for, as in known_hosts.
     pub patterns: String,
     /// Its public key, without a comment.
-    pub key: PublicHalf,
+    pub key: SshPublicKey,
     /// When it was added.
     pub created_at: Timestamp,
 }
@@ -37,7 +37,8 @@ pub struct PastedKeys {
     /// What must never be trusted.
     pub revoked: Vec<HostKey>,
     /// Who pasted them, as the trail names people.
-    pub by: String,
+    #[serde(rename = "by")]
+    pub pasted_by: String,
 }
 
 const READING: &str = "reading host CAs";
@@ -48,21 +49,21 @@ macro_rules! select {
     };
 }
 
-fn ca(row: &SqliteRow) -> Result<HostCaRow> {
+fn ca_from_row(row: &SqliteRow) -> Result<HostCaRow> {
     Ok(HostCaRow {
         id: row.parsed("id")?,
         name: row.cell("name")?,
         patterns: row.cell("patterns")?,
-        key: PublicHalf { line: row.cell("public_key")?, fingerprint: row.cell("fingerprint")? },
-        created_at: row.at("created_at")?,
+        key: SshPublicKey { line: row.cell("public_key")?, fingerprint: row.cell("fingerprint")? },
+        created_at: row.timestamp("created_at")?,
     })
 }
 
-async fn many(db: &mut impl Db) -> Result<Vec<HostCaRow>> {
-    db.all(select!("ORDER BY name"), READING).await?.iter().map(ca).collect()
+async fn fetch_all(db: &mut impl Db) -> Result<Vec<HostCaRow>> {
+    db.all(select!("ORDER BY name"), READING).await?.iter().map(ca_from_row).collect()
 }
 
-async fn pasted(db: &mut impl Db, host: &HostId) -> Result<PastedKeys> {
+async fn fetch_pasted_keys(db: &mut impl Db, host: &HostId) -> Result<PastedKeys> {
     let query = sqlx::query("SELECT pasted_keys FROM hosts WHERE id = ? AND pasted_keys IS NOT NULL");
     let row = db.optional(query.bind(host.as_str()), "reading the known_hosts keys of a host").await?;
     row.map_or_else(|| Ok(PastedKeys::default()), |row| row.json("pasted_keys"))
@@ -74,7 +75,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn host_cas(&self) -> Result<Vec<HostCaRow>> {
-        many(&mut self.reader()).await
+        fetch_all(&mut self.reader()).await
     }
 
     /// The authority of this id.
@@ -83,7 +84,7 @@ impl Store {
     /// The database failed.
     pub async fn host_ca(&self, id: &HostCaId) -> Result<Option<HostCaRow>> {
         let query = select!("WHERE id = ?").bind(id.as_str());
-        self.reader().optional(query, READING).await?.as_ref().map(ca).transpose()
+        self.reader().optional(query, READING).await?.as_ref().map(ca_from_row).transpose()
     }
 
     /// What pasted lines say of a host; nothing of one that is not there.
@@ -91,7 +92,7 @@ impl Store {
     /// # Errors
     /// `Corrupt`.
     pub async fn pasted_keys(&self, host: &HostId) -> Result<PastedKeys> {
-        pasted(&mut self.reader(), host).await
+        fetch_pasted_keys(&mut self.reader(), host).await
     }
 }
 
@@ -101,7 +102,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn host_cas(&mut self) -> Result<Vec<HostCaRow>> {
-        many(self).await
+        fetch_all(self).await
     }
 
     /// Adds an authority.
@@ -127,15 +128,15 @@ impl Tx {
     /// # Errors
     /// `NotFound`; `Conflict` while hosts are trusted by it.
     pub async fn delete_host_ca(&mut self, id: &HostCaId) -> Result<()> {
-        let by_it = |trust: &Trust| matches!(trust, Trust::Trusted { ca: Some(ca), .. } if ca == id);
-        if let Some(host) = self.hosts().await?.into_iter().find(|host| by_it(&host.trust)) {
+        let uses_this_ca = |trust: &Trust| matches!(trust, Trust::Trusted { ca: Some(ca), .. } if ca == id);
+        if let Some(host) = self.hosts().await?.into_iter().find(|host| uses_this_ca(&host.trust)) {
             return Err(StoreError::Conflict {
                 field: "",
-                what: format!("host {} is trusted through this CA", host.name),
+                message: format!("host {} is trusted through this CA", host.name),
             });
         }
         let query = sqlx::query("DELETE FROM host_cas WHERE id = ?").bind(id.as_str());
-        self.change(query, "removing a host CA", || StoreError::not_found("host CA", id)).await
+        self.execute_one(query, "removing a host CA", || StoreError::not_found("host CA", id)).await
     }
 
     /// What pasted lines say of a host, as this change sees it.
@@ -143,7 +144,7 @@ impl Tx {
     /// # Errors
     /// `Corrupt`.
     pub async fn pasted_keys(&mut self, host: &HostId) -> Result<PastedKeys> {
-        pasted(self, host).await
+        fetch_pasted_keys(self, host).await
     }
 
     /// Keeps what pasted lines say of a host, in place of what was kept.
@@ -151,9 +152,9 @@ impl Tx {
     /// # Errors
     /// `NotFound`.
     pub async fn set_pasted_keys(&mut self, host: &HostId, keys: &PastedKeys) -> Result<()> {
-        let some = !keys.keys.is_empty() || !keys.revoked.is_empty();
-        let text = some.then(|| cells::json("pasted_keys", keys)).transpose()?;
+        let has_keys = !keys.keys.is_empty() || !keys.revoked.is_empty();
+        let text = has_keys.then(|| cells::json("pasted_keys", keys)).transpose()?;
         let query = sqlx::query("UPDATE hosts SET pasted_keys = ? WHERE id = ?").bind(text).bind(host.as_str());
-        self.change(query, "saving the known_hosts keys of a host", || StoreError::not_found("host", host)).await
+        self.execute_one(query, "saving the known_hosts keys of a host", || StoreError::not_found("host", host)).await
     }
 }

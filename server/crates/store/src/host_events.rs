@@ -8,8 +8,8 @@ use crate::{
     tx::Db,
 };
 use quorate_domain::{
-    HostId, Seen, Timestamp,
-    host_history::{HistoryMark, HostEvent, HostEventKind},
+    ClusterVisibility, HostId, Timestamp,
+    host_history::{HistoryCursor, HostEvent, HostEventKind},
 };
 use sqlx::sqlite::SqliteRow;
 
@@ -26,16 +26,16 @@ pub struct NewHostEvent<'a> {
     pub text: &'a str,
 }
 
-fn event(row: &SqliteRow) -> Result<HostEvent> {
-    let mark = HistoryMark { at: row.at("at")?, operation: row.cell("operated")?, seq: row.cell("seq")? };
+fn event_from_row(row: &SqliteRow) -> Result<HostEvent> {
+    let mark = HistoryCursor { at: row.timestamp("at")?, is_operation: row.cell("operated")?, seq: row.cell("seq")? };
     Ok(HostEvent {
         mark: mark.to_string(),
         at: mark.at,
-        kind: row.word("kind")?,
+        kind: row.variant("kind")?,
         actor: row.cell("actor")?,
         text: row.cell("text")?,
         operation: row.parsed_opt("operation")?,
-        state: if mark.operation { Some(row.word("state")?) } else { None },
+        state: if mark.is_operation { Some(row.variant("state")?) } else { None },
     })
 }
 
@@ -48,9 +48,9 @@ impl Store {
     pub async fn host_history(
         &self,
         host: &HostId,
-        before: HistoryMark,
+        before: HistoryCursor,
         limit: u32,
-        seen: &Seen,
+        visibility: &ClusterVisibility,
     ) -> Result<Vec<HostEvent>> {
         // Each half ends at the limit, so that neither is read whole for one page.
         let query = sqlx::query(
@@ -70,11 +70,11 @@ impl Store {
         )
         .bind(host.as_str())
         .bind(before.at.0)
-        .bind(before.operation)
+        .bind(before.is_operation)
         .bind(before.seq)
         .bind(limit);
-        let query = cells::bind_seen(query, seen)?;
-        self.reader().all(query, "reading host events").await?.iter().map(event).collect()
+        let query = cells::bind_visibility(query, visibility)?;
+        self.reader().all(query, "reading host events").await?.iter().map(event_from_row).collect()
     }
 }
 
@@ -94,7 +94,7 @@ impl Tx {
         )
         .bind(host.as_str())
         .bind(new.at.0)
-        .bind(cells::word("kind", &new.kind)?)
+        .bind(cells::variant_name("kind", &new.kind)?)
         .bind(new.actor.to_owned())
         .bind(new.text.to_owned());
         self.execute(query, "saving a host event").await?;

@@ -28,7 +28,7 @@ macro_rules! select {
 
 const READING: &str = "reading host tasks";
 
-fn task(row: &SqliteRow) -> Result<HostTask> {
+fn task_from_row(row: &SqliteRow) -> Result<HostTask> {
     Ok(HostTask {
         id: row.parsed("id")?,
         host: row.parsed("host")?,
@@ -41,16 +41,16 @@ fn task(row: &SqliteRow) -> Result<HostTask> {
         layout: row.json("layout")?,
         cluster_token: row.cell("cluster_token")?,
         token: row.cell("token")?,
-        left_by: row.parsed("left_by")?,
-        rescued: row.cell("rescued")?,
+        created_by_operation: row.parsed("left_by")?,
+        fences_member: row.cell("rescued")?,
         attempt: row.parsed_opt("attempt")?,
         problem: row.cell("problem")?,
-        created_at: row.at("created_at")?,
+        created_at: row.timestamp("created_at")?,
     })
 }
 
-async fn one(db: &mut impl Db, id: &HostTaskId) -> Result<Option<HostTask>> {
-    db.optional(select!("WHERE t.id = ?").bind(id.as_str()), READING).await?.as_ref().map(task).transpose()
+async fn fetch_by_id(db: &mut impl Db, id: &HostTaskId) -> Result<Option<HostTask>> {
+    db.optional(select!("WHERE t.id = ?").bind(id.as_str()), READING).await?.as_ref().map(task_from_row).transpose()
 }
 
 impl Store {
@@ -59,7 +59,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn host_tasks(&self) -> Result<Vec<HostTask>> {
-        self.reader().all(select!("ORDER BY t.created_at, t.id"), READING).await?.iter().map(task).collect()
+        self.reader().all(select!("ORDER BY t.created_at, t.id"), READING).await?.iter().map(task_from_row).collect()
     }
 
     /// Those of one host, oldest first.
@@ -68,7 +68,7 @@ impl Store {
     /// The database failed.
     pub async fn host_tasks_of(&self, host: &HostId) -> Result<Vec<HostTask>> {
         let query = select!("WHERE t.host = ? ORDER BY t.created_at, t.id").bind(host.as_str());
-        self.reader().all(query, READING).await?.iter().map(task).collect()
+        self.reader().all(query, READING).await?.iter().map(task_from_row).collect()
     }
 
     /// Those that removals from one cluster left, oldest first.
@@ -77,21 +77,21 @@ impl Store {
     /// The database failed.
     pub async fn host_tasks_left_by(&self, cluster: &ClusterId) -> Result<Vec<HostTask>> {
         let query = select!("WHERE t.cluster = ? ORDER BY t.created_at, t.id").bind(cluster.as_str());
-        self.reader().all(query, READING).await?.iter().map(task).collect()
+        self.reader().all(query, READING).await?.iter().map(task_from_row).collect()
     }
 
     /// Tokens that operations gave to the cluster of a task until the one that left it began, oldest first.
     ///
     /// # Errors
     /// The database failed.
-    pub async fn tokens_before(&self, task: &HostTask) -> Result<Vec<String>> {
+    pub async fn earlier_cluster_tokens(&self, task: &HostTask) -> Result<Vec<String>> {
         let query = sqlx::query(
             "SELECT given FROM (SELECT seq, cluster, coalesce(json_extract(view_json, '$.params.token'),
                  json_extract(view_json, '$.params.install.token'), '') AS given FROM operations)
              WHERE cluster = ? AND seq < (SELECT seq FROM operations WHERE id = ?) AND given <> '' ORDER BY seq",
         )
         .bind(task.cluster.as_str())
-        .bind(task.left_by.as_str());
+        .bind(task.created_by_operation.as_str());
         self.reader().all(query, "reading cluster tokens").await?.iter().map(|row| row.cell("given")).collect()
     }
 
@@ -100,7 +100,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn host_task(&self, id: &HostTaskId) -> Result<Option<HostTask>> {
-        one(&mut self.reader(), id).await
+        fetch_by_id(&mut self.reader(), id).await
     }
 }
 
@@ -110,7 +110,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn host_task(&mut self, id: &HostTaskId) -> Result<Option<HostTask>> {
-        one(self, id).await
+        fetch_by_id(self, id).await
     }
 
     /// Leaves a task. The same one (by host, data directory and token) stays as it is; one of an earlier removal gives
@@ -118,13 +118,13 @@ impl Tx {
     ///
     /// # Errors
     /// `NotFound` when the host is not registered.
-    pub async fn leave_host_task(&mut self, new: &HostTask) -> Result<()> {
-        self.part().await?;
-        let result = self.leave_host_task_parts(new).await;
-        self.end_part(result).await
+    pub async fn insert_host_task(&mut self, new: &HostTask) -> Result<()> {
+        self.savepoint().await?;
+        let result = self.insert_host_task_inner(new).await;
+        self.end_savepoint(result).await
     }
 
-    async fn leave_host_task_parts(&mut self, new: &HostTask) -> Result<()> {
+    async fn insert_host_task_inner(&mut self, new: &HostTask) -> Result<()> {
         let query = sqlx::query("DELETE FROM host_tasks WHERE host = ? AND data_dir = ? AND token <> ?")
             .bind(new.host.as_str())
             .bind(new.data_dir.as_str())
@@ -146,7 +146,7 @@ impl Tx {
         .bind(cells::json("layout", &new.layout)?)
         .bind(new.cluster_token.as_str())
         .bind(new.token.as_str())
-        .bind(new.left_by.as_str())
+        .bind(new.created_by_operation.as_str())
         .bind(new.problem.as_str())
         .bind(new.created_at.0);
         self.execute(query, "saving a host task").await?;
@@ -172,7 +172,7 @@ impl Tx {
     /// `NotFound`.
     pub async fn delete_host_task(&mut self, id: &HostTaskId) -> Result<()> {
         let query = sqlx::query("DELETE FROM host_tasks WHERE id = ?").bind(id.as_str());
-        self.change(query, "deleting a host task", || StoreError::not_found("task", id)).await
+        self.execute_one(query, "deleting a host task", || StoreError::not_found("task", id)).await
     }
 
     /// Notes why a task is left alone; empty: nothing is wrong any more.
@@ -181,11 +181,11 @@ impl Tx {
     /// `NotFound`.
     pub async fn set_host_task_problem(&mut self, id: &HostTaskId, problem: &str) -> Result<()> {
         let query = sqlx::query("UPDATE host_tasks SET problem = ? WHERE id = ?").bind(problem).bind(id.as_str());
-        self.change(query, "recording a host task error", || StoreError::not_found("task", id)).await
+        self.execute_one(query, "recording a host task error", || StoreError::not_found("task", id)).await
     }
 
     /// Drops the tasks of a host that carries a member again.
-    pub(crate) async fn void_host_tasks(&mut self, host: &HostId) -> Result<()> {
+    pub(crate) async fn delete_tasks_of_host(&mut self, host: &HostId) -> Result<()> {
         let query = sqlx::query("DELETE FROM host_tasks WHERE host = ?").bind(host.as_str());
         self.execute(query, "deleting host tasks").await?;
         Ok(())

@@ -47,38 +47,38 @@ macro_rules! select {
 
 const READING: &str = "reading hosts";
 
-fn host(row: &SqliteRow) -> Result<HostSummary> {
-    let port = row.count("port")?;
+fn host_from_row(row: &SqliteRow) -> Result<HostSummary> {
+    let port = row.unsigned("port")?;
     Ok(HostSummary {
         id: row.parsed("id")?,
         name: row.cell("name")?,
         address: row.cell("address")?,
-        port: u16::try_from(port).map_err(|_| StoreError::Corrupt { what: format!("port is {port}") })?,
+        port: u16::try_from(port).map_err(|_| StoreError::Corrupt { detail: format!("port is {port}") })?,
         user: row.cell("login")?,
         jump: row.parsed_opt("jump")?,
         key: row.parsed_opt("login_key")?,
         labels: row.json("labels")?,
-        elevation: row.word("elevation")?,
+        elevation: row.variant("elevation")?,
         has_password: row.cell::<Option<String>>("sudo_secret")?.is_some(),
         trust: row.json("trust")?,
         contact: row.json("contact")?,
         facts: row.cell::<Option<String>>("facts")?.map(|text| cells::from_json("facts", &text)).transpose()?,
         cluster: row.parsed_opt("cluster")?,
         operation: row.parsed_opt("operation")?,
-        created_at: row.at("created_at")?,
+        created_at: row.timestamp("created_at")?,
     })
 }
 
-async fn many(db: &mut impl Db) -> Result<Vec<HostSummary>> {
-    db.all(select!("ORDER BY name"), READING).await?.iter().map(host).collect()
+async fn fetch_all(db: &mut impl Db) -> Result<Vec<HostSummary>> {
+    db.all(select!("ORDER BY name"), READING).await?.iter().map(host_from_row).collect()
 }
 
-async fn one(db: &mut impl Db, id: &HostId) -> Result<Option<HostSummary>> {
-    db.optional(select!("WHERE id = ?").bind(id.as_str()), READING).await?.as_ref().map(host).transpose()
+async fn fetch_by_id(db: &mut impl Db, id: &HostId) -> Result<Option<HostSummary>> {
+    db.optional(select!("WHERE id = ?").bind(id.as_str()), READING).await?.as_ref().map(host_from_row).transpose()
 }
 
 /// What a sudo password is sealed for: moving it to another host's row makes it unreadable.
-fn purpose(host: &HostId) -> String {
+fn password_purpose(host: &HostId) -> String {
     format!("sudo password of {host}")
 }
 
@@ -88,7 +88,7 @@ impl Store {
     /// # Errors
     /// `Corrupt` when a later release wrote facts this one cannot read.
     pub async fn hosts(&self) -> Result<Vec<HostSummary>> {
-        many(&mut self.reader()).await
+        fetch_all(&mut self.reader()).await
     }
 
     /// The host of this id.
@@ -96,7 +96,7 @@ impl Store {
     /// # Errors
     /// `Corrupt`.
     pub async fn host(&self, id: &HostId) -> Result<Option<HostSummary>> {
-        one(&mut self.reader(), id).await
+        fetch_by_id(&mut self.reader(), id).await
     }
 
     /// The host's sudo password, unsealed; none when none is kept.
@@ -106,7 +106,7 @@ impl Store {
     pub async fn host_password(&self, id: &HostId) -> Result<Option<SecretString>> {
         let query = sqlx::query("SELECT sudo_secret FROM hosts WHERE id = ? AND sudo_secret IS NOT NULL");
         match self.reader().optional(query.bind(id.as_str()), READING).await? {
-            Some(row) => self.secret(&row.parsed("sudo_secret")?, &purpose(id)).await,
+            Some(row) => self.secret(&row.parsed("sudo_secret")?, &password_purpose(id)).await,
             None => Ok(None),
         }
     }
@@ -118,7 +118,7 @@ impl Tx {
     /// # Errors
     /// `Corrupt`.
     pub async fn hosts(&mut self) -> Result<Vec<HostSummary>> {
-        many(self).await
+        fetch_all(self).await
     }
 
     /// The host of this id, as this change sees it.
@@ -126,7 +126,7 @@ impl Tx {
     /// # Errors
     /// `Corrupt`.
     pub async fn host(&mut self, id: &HostId) -> Result<Option<HostSummary>> {
-        one(self, id).await
+        fetch_by_id(self, id).await
     }
 
     /// Adds a host. `has_password`, `cluster` and `operation` are ignored: they follow from other rows.
@@ -147,7 +147,7 @@ impl Tx {
         .bind(host.jump.as_ref().map(HostId::as_str))
         .bind(host.key.as_ref().map(SshKeyId::as_str))
         .bind(cells::json("labels", &host.labels)?)
-        .bind(cells::word("elevation", &host.elevation)?)
+        .bind(cells::variant_name("elevation", &host.elevation)?)
         .bind(cells::json("trust", &host.trust)?)
         .bind(cells::json("contact", &host.contact)?)
         .bind(host.facts.as_ref().map(|facts| cells::json("facts", facts)).transpose()?)
@@ -160,18 +160,18 @@ impl Tx {
     ///
     /// # Errors
     /// `NotFound`; `Conflict` at `name` or `target`.
-    pub async fn edit_host(&mut self, id: &HostId, to: &HostAddress) -> Result<()> {
+    pub async fn edit_host(&mut self, id: &HostId, settings: &HostAddress) -> Result<()> {
         let query = sqlx::query(
             "UPDATE hosts SET name = ?, address = ?, port = ?, login = ?, jump = ?, login_key = ?, elevation = ? WHERE id = ?",
         )
-        .bind(to.name.as_str())
-        .bind(to.address.as_str())
-        .bind(i64::from(to.port))
-        .bind(to.user.as_str())
-        .bind(to.jump.as_ref().map(HostId::as_str))
-        .bind(to.key.as_ref().map(SshKeyId::as_str))
-        .bind(cells::word("elevation", &to.elevation)?);
-        self.change_host(id, query).await
+        .bind(settings.name.as_str())
+        .bind(settings.address.as_str())
+        .bind(i64::from(settings.port))
+        .bind(settings.user.as_str())
+        .bind(settings.jump.as_ref().map(HostId::as_str))
+        .bind(settings.key.as_ref().map(SshKeyId::as_str))
+        .bind(cells::variant_name("elevation", &settings.elevation)?);
+        self.update_host(id, query).await
     }
 
     /// Replaces the labels.
@@ -180,7 +180,7 @@ impl Tx {
     /// `NotFound`.
     pub async fn set_host_labels(&mut self, id: &HostId, labels: &[String]) -> Result<()> {
         let query = sqlx::query("UPDATE hosts SET labels = ? WHERE id = ?").bind(cells::json("labels", &labels)?);
-        self.change_host(id, query).await
+        self.update_host(id, query).await
     }
 
     /// Sets the trusted and offered keys.
@@ -189,7 +189,7 @@ impl Tx {
     /// `NotFound`.
     pub async fn set_host_trust(&mut self, id: &HostId, trust: &Trust) -> Result<()> {
         let query = sqlx::query("UPDATE hosts SET trust = ? WHERE id = ?").bind(cells::json("trust", trust)?);
-        self.change_host(id, query).await
+        self.update_host(id, query).await
     }
 
     /// Sets what the last contact came to.
@@ -198,7 +198,7 @@ impl Tx {
     /// `NotFound`.
     pub async fn set_host_contact(&mut self, id: &HostId, contact: &Contact) -> Result<()> {
         let query = sqlx::query("UPDATE hosts SET contact = ? WHERE id = ?").bind(cells::json("contact", contact)?);
-        self.change_host(id, query).await
+        self.update_host(id, query).await
     }
 
     /// Sets the facts of the last check.
@@ -207,7 +207,7 @@ impl Tx {
     /// `NotFound`.
     pub async fn set_host_facts(&mut self, id: &HostId, facts: Option<&HostFacts>) -> Result<()> {
         let facts = facts.map(|facts| cells::json("facts", facts)).transpose()?;
-        self.change_host(id, sqlx::query("UPDATE hosts SET facts = ? WHERE id = ?").bind(facts)).await
+        self.update_host(id, sqlx::query("UPDATE hosts SET facts = ? WHERE id = ?").bind(facts)).await
     }
 
     /// Seals and keeps a sudo password under a fresh id, or takes it away. The one before is deleted.
@@ -220,9 +220,9 @@ impl Tx {
         password: Option<(SecretId, &SecretString)>,
         now: Timestamp,
     ) -> Result<()> {
-        self.part().await?;
+        self.savepoint().await?;
         let result = self.replace_password(id, password, now).await;
-        self.end_part(result).await
+        self.end_savepoint(result).await
     }
 
     async fn replace_password(
@@ -234,13 +234,13 @@ impl Tx {
         self.delete_password(id).await?;
         let secret = match password {
             Some((secret, value)) => {
-                self.put_secret(&secret, &purpose(id), value, now).await?;
+                self.put_secret(&secret, &password_purpose(id), value, now).await?;
                 Some(secret)
             }
             None => None,
         };
         let query = sqlx::query("UPDATE hosts SET sudo_secret = ? WHERE id = ?");
-        self.change_host(id, query.bind(secret.as_ref().map(SecretId::as_str))).await
+        self.update_host(id, query.bind(secret.as_ref().map(SecretId::as_str))).await
     }
 
     /// Forgets a host and its sudo password. Nothing happens on the host itself.
@@ -250,26 +250,26 @@ impl Tx {
     /// through it.
     pub async fn delete_host(&mut self, id: &HostId) -> Result<()> {
         let host = self.host(id).await?.ok_or_else(|| StoreError::not_found("host", id))?;
-        if let Some(by) = host.operation {
-            return Err(StoreError::Claimed { by, what: format!("host {}", host.name) });
+        if let Some(holder) = host.operation {
+            return Err(StoreError::Claimed { holder, object: format!("host {}", host.name) });
         }
         if host.cluster.is_some() {
-            let what = format!(
+            let message = format!(
                 "{} runs a cluster member; remove the member, or remove the cluster from the console first",
                 host.name
             );
-            return Err(StoreError::Conflict { field: "", what });
+            return Err(StoreError::Conflict { field: "", message });
         }
-        if let Some(what) = jump::needed(&self.hosts().await?, &host) {
-            return Err(StoreError::Conflict { field: "", what });
+        if let Some(message) = jump::removal_blocker(&self.hosts().await?, &host) {
+            return Err(StoreError::Conflict { field: "", message });
         }
-        self.part().await?;
+        self.savepoint().await?;
         let result = async {
             self.delete_password(id).await?;
-            self.change_host(id, sqlx::query("DELETE FROM hosts WHERE id = ?")).await
+            self.update_host(id, sqlx::query("DELETE FROM hosts WHERE id = ?")).await
         }
         .await;
-        self.end_part(result).await
+        self.end_savepoint(result).await
     }
 
     async fn delete_password(&mut self, id: &HostId) -> Result<()> {
@@ -279,7 +279,7 @@ impl Tx {
     }
 
     /// Binds the id last.
-    async fn change_host(&mut self, id: &HostId, query: Query) -> Result<()> {
-        self.change(query.bind(id.as_str()), "changing a host", || StoreError::not_found("host", id)).await
+    async fn update_host(&mut self, id: &HostId, query: Query) -> Result<()> {
+        self.execute_one(query.bind(id.as_str()), "changing a host", || StoreError::not_found("host", id)).await
     }
 }

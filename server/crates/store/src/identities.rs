@@ -24,16 +24,16 @@ pub struct IdentityRow {
     pub at: Timestamp,
 }
 
-fn identity(row: &SqliteRow) -> Result<IdentityRow> {
+fn identity_from_row(row: &SqliteRow) -> Result<IdentityRow> {
     Ok(IdentityRow {
         issuer: row.cell("issuer")?,
         subject: row.cell("subject")?,
         user: row.parsed("user")?,
-        at: row.at("at")?,
+        at: row.timestamp("at")?,
     })
 }
 
-fn of_user(user: &UserId) -> Query {
+fn select_by_user(user: &UserId) -> Query {
     sqlx::query("SELECT issuer, subject, user, at FROM identities WHERE user = ?").bind(user.as_str())
 }
 
@@ -43,7 +43,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn identity_of(&self, user: &UserId) -> Result<Option<IdentityRow>> {
-        self.reader().optional(of_user(user), READING).await?.as_ref().map(identity).transpose()
+        self.reader().optional(select_by_user(user), READING).await?.as_ref().map(identity_from_row).transpose()
     }
 
     /// Those who have one.
@@ -62,7 +62,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn identity_of(&mut self, user: &UserId) -> Result<Option<IdentityRow>> {
-        self.optional(of_user(user), READING).await?.as_ref().map(identity).transpose()
+        self.optional(select_by_user(user), READING).await?.as_ref().map(identity_from_row).transpose()
     }
 
     /// Whom an issuer means by a subject, as this change sees it.
@@ -73,7 +73,7 @@ impl Tx {
         let query = sqlx::query("SELECT issuer, subject, user, at FROM identities WHERE issuer = ? AND subject = ?")
             .bind(issuer.to_owned())
             .bind(subject.to_owned());
-        self.optional(query, READING).await?.as_ref().map(identity).transpose()
+        self.optional(query, READING).await?.as_ref().map(identity_from_row).transpose()
     }
 
     /// Notes whom an issuer means.

@@ -5,22 +5,22 @@
 use crate::{
     Result, Store, StoreError, Tx,
     cells::{Cells, json},
-    seal::Place,
-    secrets::sealed,
+    encryption::EncryptionContext,
+    secrets::encrypted_from_row,
     tx::Db,
 };
 use quorate_domain::{
     ClusterId, Timestamp,
     ids::KeyFileId,
+    json_u64::JsonU64,
     keys::{Key, KeyFile, ParseReport},
-    wide::Wide,
 };
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
 /// A file that is whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeptKeyFile {
+pub struct StoredKeyFile {
     /// What is shown of it.
     pub file: KeyFile,
     /// How many parts it has, numbered from 0.
@@ -44,7 +44,7 @@ macro_rules! needed {
 
 /// Drops one whose time is over at a moment, of at most so many. What an unfinished operation needs stays: it may rest for weeks, and
 /// this is its only way back.
-pub(crate) const DROP_OVER: &str = concat!(
+pub(crate) const DELETE_EXPIRED_FILE: &str = concat!(
     "DELETE FROM key_files WHERE rowid IN (SELECT rowid FROM key_files WHERE until <= ? AND NOT ",
     needed!(),
     " LIMIT min(?, 1))"
@@ -62,53 +62,53 @@ macro_rules! select {
     };
 }
 
-fn kept(row: &SqliteRow) -> Result<KeptKeyFile> {
-    let number = |column| row.cell::<i64>(column).map(|number| Wide(u64::try_from(number).unwrap_or_default()));
+fn stored_file_from_row(row: &SqliteRow) -> Result<StoredKeyFile> {
+    let number = |column| row.cell::<i64>(column).map(|number| JsonU64(u64::try_from(number).unwrap_or_default()));
     let file = KeyFile {
         id: row.parsed("id")?,
         cluster: row.parsed("cluster")?,
         name: row.cell("name")?,
         bytes: number("bytes")?,
         keys: number("keys")?,
-        at: row.at("at")?,
+        at: row.timestamp("at")?,
         actor: row.cell("actor")?,
-        why: row.cell("why")?,
-        until: row.at("until")?,
+        origin: row.cell("why")?,
+        until: row.timestamp("until")?,
         parsed: row.json("parsed_json")?,
     };
-    Ok(KeptKeyFile { file, parts: row.count("parts")?, prefix: Key(row.cell("prefix")?) })
+    Ok(StoredKeyFile { file, parts: row.unsigned("parts")?, prefix: Key(row.cell("prefix")?) })
 }
 
 /// What every part is sealed for.
 pub(crate) const PURPOSE: &str = "part of a file of keys";
 
 /// Which row a part is, in words that no other part has.
-pub(crate) fn row_of(file: impl std::fmt::Display, number: u32) -> String {
+pub(crate) fn row_id(file: impl std::fmt::Display, number: u32) -> String {
     format!("{file}/{number}")
 }
 
-fn place(row: &str) -> Place<'_> {
-    Place { table: "key_file_parts", row, purpose: PURPOSE }
+fn encryption_context(row: &str) -> EncryptionContext<'_> {
+    EncryptionContext { table: "key_file_parts", row, purpose: PURPOSE }
 }
 
-fn cell(number: u64) -> i64 {
+fn to_i64(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
 /// Of (id, bytes, whether it may go), oldest first: which go so that `bytes` more fit into `most`, and how many bytes are missing
 /// if all that may go did.
-fn too_many(files: &[(String, u64, bool)], bytes: u64, most: u64) -> (Vec<&str>, u64) {
-    let kept = files.iter().fold(bytes, |sum, (_, bytes, _)| sum.saturating_add(*bytes));
-    let mut over = kept.saturating_sub(most);
-    let mut dropped = Vec::new();
-    for (id, bytes, _) in files.iter().filter(|(_, _, free)| *free) {
-        if over == 0 {
+fn files_to_evict(files: &[(String, u64, bool)], bytes: u64, quota: u64) -> (Vec<&str>, u64) {
+    let total = files.iter().fold(bytes, |sum, (_, bytes, _)| sum.saturating_add(*bytes));
+    let mut excess = total.saturating_sub(quota);
+    let mut evicted = Vec::new();
+    for (id, bytes, _) in files.iter().filter(|(_, _, deletable)| *deletable) {
+        if excess == 0 {
             break;
         }
-        over = over.saturating_sub(*bytes);
-        dropped.push(id.as_str());
+        excess = excess.saturating_sub(*bytes);
+        evicted.push(id.as_str());
     }
-    if over > 0 { (Vec::new(), over) } else { (dropped, 0) }
+    if excess > 0 { (Vec::new(), excess) } else { (evicted, 0) }
 }
 
 impl Store {
@@ -119,7 +119,7 @@ impl Store {
     pub async fn key_files(&self, cluster: &ClusterId, now: Timestamp, limit: u32) -> Result<Vec<KeyFile>> {
         let query = select!("cluster = ? ORDER BY at DESC, rowid DESC LIMIT ?");
         let rows = self.reader().all(query.bind(now.0).bind(cluster.as_str()).bind(limit), READING).await?;
-        rows.iter().map(|row| kept(row).map(|kept| kept.file)).collect()
+        rows.iter().map(|row| stored_file_from_row(row).map(|stored| stored.file)).collect()
     }
 
     /// One of them; none when there is none of this id, it is not whole (yet), or its time is over at `now` and no unfinished operation
@@ -127,9 +127,9 @@ impl Store {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn key_file(&self, id: &KeyFileId, now: Timestamp) -> Result<Option<KeptKeyFile>> {
+    pub async fn key_file(&self, id: &KeyFileId, now: Timestamp) -> Result<Option<StoredKeyFile>> {
         let query = select!("id = ?").bind(now.0).bind(id.as_str());
-        self.reader().optional(query, READING).await?.as_ref().map(kept).transpose()
+        self.reader().optional(query, READING).await?.as_ref().map(stored_file_from_row).transpose()
     }
 
     /// A part of a file.
@@ -139,8 +139,8 @@ impl Store {
     pub async fn key_file_part(&self, id: &KeyFileId, number: u32) -> Result<SecretString> {
         let query = sqlx::query("SELECT key_id, sealed FROM key_file_parts WHERE file = ? AND number = ?");
         let row = self.reader().optional(query.bind(id.as_str()).bind(number), READING).await?;
-        let row = row.ok_or_else(|| StoreError::not_found("key file part", row_of(id, number)))?;
-        self.unseal(place(&row_of(id, number)), &sealed(&row)?)
+        let row = row.ok_or_else(|| StoreError::not_found("key file part", row_id(id, number)))?;
+        self.decrypt(encryption_context(&row_id(id, number)), &encrypted_from_row(&row)?)
     }
 }
 
@@ -151,11 +151,11 @@ impl Tx {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn make_room_for_key_file(
+    pub async fn evict_key_files(
         &mut self,
         cluster: &ClusterId,
-        by: &str,
-        (bytes, most): (u64, u64),
+        actor: &str,
+        (bytes, quota): (u64, u64),
         now: Timestamp,
     ) -> Result<u64> {
         let query = sqlx::query(concat!(
@@ -164,19 +164,19 @@ impl Tx {
             " AS free FROM key_files
              WHERE cluster = ? AND parts IS NOT NULL AND until > ? AND actor <> ? ORDER BY at, rowid"
         ));
-        let query = query.bind(UPLOADED).bind(cluster.as_str()).bind(now.0).bind(by.to_owned());
+        let query = query.bind(UPLOADED).bind(cluster.as_str()).bind(now.0).bind(actor.to_owned());
         let rows = self.all(query, READING).await?;
         let mut files: Vec<(String, u64, bool)> = Vec::with_capacity(rows.len());
         for row in &rows {
             let bytes = u64::try_from(row.cell::<i64>("bytes")?).unwrap_or_default();
             files.push((row.cell("id")?, bytes, row.cell::<i64>("free")? != 0));
         }
-        let (dropped, missing) = too_many(&files, bytes, most);
-        for id in dropped {
+        let (evicted, shortfall) = files_to_evict(&files, bytes, quota);
+        for id in evicted {
             let query = sqlx::query("DELETE FROM key_files WHERE id = ?").bind(id.to_owned());
             self.execute(query, "deleting an old key file").await?;
         }
-        Ok(missing)
+        Ok(shortfall)
     }
 
     /// Whether an unfinished operation needs a file.
@@ -192,7 +192,7 @@ impl Tx {
     ///
     /// # Errors
     /// `NotFound` when the cluster is not registered any more.
-    pub async fn begin_key_file(&mut self, new: &KeyFile) -> Result<()> {
+    pub async fn start_key_file(&mut self, new: &KeyFile) -> Result<()> {
         self.delete_key_file(&new.id).await?;
         let query = sqlx::query(
             "INSERT INTO key_files (id, cluster, name, bytes, keys, at, actor, why, until) VALUES (?, ?, ?, 0, 0, ?, ?, ?, ?)",
@@ -202,7 +202,7 @@ impl Tx {
         .bind(new.name.clone())
         .bind(new.at.0)
         .bind(new.actor.clone())
-        .bind(new.why.clone())
+        .bind(new.origin.clone())
         .bind(new.until.0);
         self.execute(query, "creating a key file").await?;
         Ok(())
@@ -213,12 +213,12 @@ impl Tx {
     /// # Errors
     /// `NotFound` when the file was dropped; `Conflict` when the part is there already.
     pub async fn insert_key_file_part(&mut self, id: &KeyFileId, number: u32, text: &SecretString) -> Result<()> {
-        let sealed = self.seal(place(&row_of(id, number)), text)?;
+        let encrypted = self.encrypt(encryption_context(&row_id(id, number)), text)?;
         let query = sqlx::query("INSERT INTO key_file_parts (file, number, key_id, sealed) VALUES (?, ?, ?, ?)")
             .bind(id.as_str())
             .bind(number)
-            .bind(sealed.key_id)
-            .bind(sealed.bytes);
+            .bind(encrypted.key_id)
+            .bind(encrypted.bytes);
         self.execute(query, "saving part of a key file").await?;
         Ok(())
     }
@@ -227,7 +227,7 @@ impl Tx {
     ///
     /// # Errors
     /// `NotFound`: it was dropped, or not all of its parts were kept.
-    pub async fn end_key_file(
+    pub async fn finish_key_file(
         &mut self,
         id: &KeyFileId,
         parts: u32,
@@ -240,13 +240,13 @@ impl Tx {
              AND (SELECT count(*) FROM key_file_parts WHERE file = id) = ?",
         )
         .bind(parts)
-        .bind(cell(bytes))
-        .bind(cell(keys))
+        .bind(to_i64(bytes))
+        .bind(to_i64(keys))
         .bind(prefix.0.clone())
         .bind(until.0)
         .bind(id.as_str())
         .bind(parts);
-        self.change(query, "completing a key file", || StoreError::not_found("complete key file", id)).await
+        self.execute_one(query, "completing a key file", || StoreError::not_found("complete key file", id)).await
     }
 
     /// Records how an uploaded file was parsed.
@@ -272,16 +272,16 @@ impl Tx {
 
 #[cfg(test)]
 mod tests {
-    use super::too_many;
+    use super::files_to_evict;
 
     #[test]
-    fn the_oldest_that_may_go_make_room_and_none_goes_in_vain() {
-        let file = |id: &str, bytes, free| (id.to_owned(), bytes, free);
+    fn evicts_oldest_deletable_files_only_if_that_frees_enough() {
+        let file = |id: &str, bytes, deletable| (id.to_owned(), bytes, deletable);
         let files = [file("before", 40, false), file("a", 30, true), file("b", 20, true)];
-        assert_eq!(too_many(&files, 10, 100), (vec![], 0));
-        assert_eq!(too_many(&files, 11, 100), (vec!["a"], 0));
-        assert_eq!(too_many(&files, 60, 100), (vec!["a", "b"], 0));
-        assert_eq!(too_many(&files, 61, 100), (vec![], 1), "nothing goes when that does not help");
-        assert_eq!(too_many(&[], u64::MAX, 5), (vec![], u64::MAX - 5));
+        assert_eq!(files_to_evict(&files, 10, 100), (vec![], 0));
+        assert_eq!(files_to_evict(&files, 11, 100), (vec!["a"], 0));
+        assert_eq!(files_to_evict(&files, 60, 100), (vec!["a", "b"], 0));
+        assert_eq!(files_to_evict(&files, 61, 100), (vec![], 1), "nothing goes when that does not help");
+        assert_eq!(files_to_evict(&[], u64::MAX, 5), (vec![], u64::MAX - 5));
     }
 }

@@ -14,9 +14,9 @@ use quorate_domain::{
 use sqlx::sqlite::SqliteRow;
 
 const READING: &str = "reading key rules";
-const CHANGING: &str = "updating key rules";
+const UPDATING: &str = "updating key rules";
 
-fn rule(row: &SqliteRow) -> Result<KeyRule> {
+fn rule_from_row(row: &SqliteRow) -> Result<KeyRule> {
     Ok(KeyRule {
         cluster: row.parsed_opt("cluster")?,
         prefix: Key(row.cell("prefix")?),
@@ -26,11 +26,11 @@ fn rule(row: &SqliteRow) -> Result<KeyRule> {
     })
 }
 
-async fn rules(db: &mut impl Db, user: &UserId) -> Result<Vec<KeyRule>> {
+async fn fetch_rules(db: &mut impl Db, user: &UserId) -> Result<Vec<KeyRule>> {
     let query = sqlx::query(
         "SELECT cluster, prefix, can_read, can_write, can_delete FROM key_rules WHERE user = ? ORDER BY position",
     );
-    db.all(query.bind(user.as_str()), READING).await?.iter().map(rule).collect()
+    db.all(query.bind(user.as_str()), READING).await?.iter().map(rule_from_row).collect()
 }
 
 fn select_settings(cluster: &ClusterId) -> Query {
@@ -43,7 +43,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn key_rules(&self, user: &UserId) -> Result<Vec<KeyRule>> {
-        rules(&mut self.reader(), user).await
+        fetch_rules(&mut self.reader(), user).await
     }
 
     /// How the keys of a cluster are handled; none when nobody ever said.
@@ -62,7 +62,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn key_rules(&mut self, user: &UserId) -> Result<Vec<KeyRule>> {
-        rules(self, user).await
+        fetch_rules(self, user).await
     }
 
     /// Replaces the rules of a user.
@@ -70,14 +70,14 @@ impl Tx {
     /// # Errors
     /// `NotFound` when there is no such user and there are rules.
     pub async fn set_key_rules(&mut self, user: &UserId, rules: &[KeyRule]) -> Result<()> {
-        self.part().await?;
-        let result = self.set_key_rules_parts(user, rules).await;
-        self.end_part(result).await
+        self.savepoint().await?;
+        let result = self.set_key_rules_inner(user, rules).await;
+        self.end_savepoint(result).await
     }
 
-    async fn set_key_rules_parts(&mut self, user: &UserId, rules: &[KeyRule]) -> Result<()> {
+    async fn set_key_rules_inner(&mut self, user: &UserId, rules: &[KeyRule]) -> Result<()> {
         let delete = sqlx::query("DELETE FROM key_rules WHERE user = ?").bind(user.as_str());
-        self.execute(delete, CHANGING).await?;
+        self.execute(delete, UPDATING).await?;
         for (position, rule) in (0_i64..).zip(rules) {
             let query = sqlx::query(
                 "INSERT INTO key_rules (user, position, cluster, prefix, can_read, can_write, can_delete)
@@ -90,7 +90,7 @@ impl Tx {
             .bind(rule.read)
             .bind(rule.write)
             .bind(rule.delete);
-            self.execute(query, CHANGING).await?;
+            self.execute(query, UPDATING).await?;
         }
         Ok(())
     }
@@ -98,7 +98,7 @@ impl Tx {
     /// Drops what all users' rules say of one cluster. Rules for every cluster stay, and the others keep their order.
     pub(crate) async fn delete_key_rules_of(&mut self, cluster: &ClusterId) -> Result<()> {
         let query = sqlx::query("DELETE FROM key_rules WHERE cluster = ?").bind(cluster.as_str());
-        self.execute(query, CHANGING).await?;
+        self.execute(query, UPDATING).await?;
         Ok(())
     }
 

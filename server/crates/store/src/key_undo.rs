@@ -6,25 +6,25 @@
 use crate::{
     Result, Store, StoreError, Tx,
     cells::{self, Cells},
-    seal::Place,
-    secrets::sealed,
+    encryption::EncryptionContext,
+    secrets::encrypted_from_row,
     tx::Db,
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use quorate_domain::{
     ClusterId, Timestamp,
     ids::KeyUndoId,
+    json_u64::JsonU64,
     keys::{Key, KeyUndo},
-    wide::Wide,
 };
 use secrecy::{ExposeSecret, SecretString};
 use sqlx::sqlite::SqliteRow;
 use zeroize::Zeroizing;
 
 /// The bytes of a value that was kept. No `Debug`: they must not reach a log.
-pub struct KeptValue(Zeroizing<Vec<u8>>);
+pub struct PreviousValue(Zeroizing<Vec<u8>>);
 
-impl KeptValue {
+impl PreviousValue {
     /// The bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
@@ -32,19 +32,19 @@ impl KeptValue {
 }
 
 /// A change that can be taken back, with the value as it was before. No `Debug`, for its value's sake.
-pub struct KeptChange {
+pub struct UndoRecord {
     /// The cluster.
     pub cluster: ClusterId,
     /// What is shown of it.
     pub undo: KeyUndo,
     /// The value before.
-    pub value: KeptValue,
+    pub value: PreviousValue,
 }
 
 /// Bytes that what is kept of one cluster may take.
-pub(crate) const ROOM: i64 = 256 << 20;
+pub(crate) const UNDO_QUOTA_BYTES: i64 = 256 << 20;
 /// A value of so many bytes makes room at once; for smaller ones `prune` does, because it looks at every row.
-const LARGE: usize = 64 << 10;
+const LARGE_VALUE_BYTES: usize = 64 << 10;
 
 const READING: &str = "reading undo records";
 
@@ -57,20 +57,20 @@ macro_rules! columns {
 /// What every value is sealed for.
 pub(crate) const PURPOSE: &str = "value of a key";
 
-fn place(id: &KeyUndoId) -> Place<'_> {
-    Place { table: "key_undo", row: id.as_str(), purpose: PURPOSE }
+fn encryption_context(id: &KeyUndoId) -> EncryptionContext<'_> {
+    EncryptionContext { table: "key_undo", row: id.as_str(), purpose: PURPOSE }
 }
 
-fn undo(row: &SqliteRow) -> Result<KeyUndo> {
+fn undo_from_row(row: &SqliteRow) -> Result<KeyUndo> {
     Ok(KeyUndo {
         id: row.parsed("id")?,
-        at: row.at("at")?,
+        at: row.timestamp("at")?,
         actor: row.cell("actor")?,
         key: Key(row.cell("key")?),
         deleted: row.cell::<i64>("deleted")? != 0,
-        revision: Wide(u64::try_from(row.cell::<i64>("revision")?).unwrap_or_default()),
+        revision: JsonU64(u64::try_from(row.cell::<i64>("revision")?).unwrap_or_default()),
         before: row.json("meta")?,
-        until: row.at("until")?,
+        until: row.timestamp("until")?,
     })
 }
 
@@ -84,23 +84,23 @@ impl Store {
             " FROM key_undo WHERE cluster = ? AND until > ? ORDER BY at DESC, rowid DESC LIMIT ?"
         ));
         let query = query.bind(cluster.as_str()).bind(now.0).bind(limit);
-        self.reader().all(query, READING).await?.iter().map(undo).collect()
+        self.reader().all(query, READING).await?.iter().map(undo_from_row).collect()
     }
 
     /// One of them with its value; none when there is none of this id, or its time is over at `now`.
     ///
     /// # Errors
     /// `Unseal` when it was altered or moved; `KeyWrong`.
-    pub async fn key_undo(&self, id: &KeyUndoId, now: Timestamp) -> Result<Option<KeptChange>> {
+    pub async fn key_undo(&self, id: &KeyUndoId, now: Timestamp) -> Result<Option<UndoRecord>> {
         let query = sqlx::query(columns!(", key_id, sealed FROM key_undo WHERE id = ? AND until > ?"));
         let row = self.reader().optional(query.bind(id.as_str()).bind(now.0), READING).await?;
         let Some(row) = row else { return Ok(None) };
-        let text = self.unseal(place(id), &sealed(&row)?)?;
+        let text = self.decrypt(encryption_context(id), &encrypted_from_row(&row)?)?;
         let bytes = BASE64_STANDARD
             .decode(text.expose_secret())
-            .map_err(|_| StoreError::Corrupt { what: format!("the saved value of {id}") })?;
-        let value = KeptValue(Zeroizing::new(bytes));
-        Ok(Some(KeptChange { cluster: row.parsed("cluster")?, undo: undo(&row)?, value }))
+            .map_err(|_| StoreError::Corrupt { detail: format!("the saved value of {id}") })?;
+        let value = PreviousValue(Zeroizing::new(bytes));
+        Ok(Some(UndoRecord { cluster: row.parsed("cluster")?, undo: undo_from_row(&row)?, value }))
     }
 }
 
@@ -110,7 +110,8 @@ impl Tx {
     /// # Errors
     /// `NotFound` when the cluster is not registered any more.
     pub async fn insert_key_undo(&mut self, cluster: &ClusterId, new: &KeyUndo, value: &[u8]) -> Result<()> {
-        let sealed = self.seal(place(&new.id), &SecretString::from(BASE64_STANDARD.encode(value)))?;
+        let encrypted =
+            self.encrypt(encryption_context(&new.id), &SecretString::from(BASE64_STANDARD.encode(value)))?;
         let query = sqlx::query(
             "INSERT INTO key_undo (id, cluster, at, until, actor, key, deleted, revision, meta, key_id, sealed)
              VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
@@ -122,13 +123,13 @@ impl Tx {
         .bind(new.actor.as_str())
         .bind(new.key.0.clone())
         .bind(i64::from(new.deleted))
-        .bind(cell(new.revision))
+        .bind(to_i64(new.revision))
         .bind(cells::json("meta", &new.before)?)
-        .bind(sealed.key_id)
-        .bind(sealed.bytes);
+        .bind(encrypted.key_id)
+        .bind(encrypted.bytes);
         self.execute(query, "saving an undo record").await?;
-        if value.len() >= LARGE {
-            self.make_room_for_undos(cluster, ROOM).await?;
+        if value.len() >= LARGE_VALUE_BYTES {
+            self.evict_key_undos(cluster, UNDO_QUOTA_BYTES).await?;
         }
         Ok(())
     }
@@ -137,13 +138,13 @@ impl Tx {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn make_room_for_undos(&mut self, cluster: &ClusterId, room: i64) -> Result<u64> {
+    pub async fn evict_key_undos(&mut self, cluster: &ClusterId, quota: i64) -> Result<u64> {
         let query = sqlx::query(
             "DELETE FROM key_undo WHERE rowid IN (SELECT id FROM (
                  SELECT rowid AS id, SUM(LENGTH(sealed)) OVER (ORDER BY at DESC, rowid DESC) AS kept
                  FROM key_undo WHERE cluster = ?) WHERE kept > ?)",
         );
-        let query = query.bind(cluster.as_str()).bind(room);
+        let query = query.bind(cluster.as_str()).bind(quota);
         self.execute(query, "deleting the oldest undo records").await
     }
 
@@ -151,9 +152,10 @@ impl Tx {
     ///
     /// # Errors
     /// `NotFound`: its time was over, or its cluster was forgotten.
-    pub async fn set_key_undo_revision(&mut self, id: &KeyUndoId, revision: Wide) -> Result<()> {
-        let query = sqlx::query("UPDATE key_undo SET revision = ? WHERE id = ?").bind(cell(revision)).bind(id.as_str());
-        self.change(query, "recording the revision of a change", || StoreError::not_found("change", id)).await
+    pub async fn set_key_undo_revision(&mut self, id: &KeyUndoId, revision: JsonU64) -> Result<()> {
+        let query =
+            sqlx::query("UPDATE key_undo SET revision = ? WHERE id = ?").bind(to_i64(revision)).bind(id.as_str());
+        self.execute_one(query, "recording the revision of a change", || StoreError::not_found("change", id)).await
     }
 
     /// Drops what was kept: the change was not done, or was taken back. One that is not there is fine.
@@ -168,6 +170,6 @@ impl Tx {
 }
 
 /// A revision as SQLite's signed number; etcd's are signed too.
-fn cell(revision: Wide) -> i64 {
+fn to_i64(revision: JsonU64) -> i64 {
     i64::try_from(revision.0).unwrap_or(i64::MAX)
 }

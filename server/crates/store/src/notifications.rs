@@ -28,27 +28,27 @@ macro_rules! select {
     };
 }
 
-fn channel(row: &SqliteRow) -> Result<Channel> {
+fn channel_from_row(row: &SqliteRow) -> Result<Channel> {
     Ok(Channel {
         id: row.parsed("id")?,
         name: row.cell("name")?,
-        kind: row.word("kind")?,
+        kind: row.variant("kind")?,
         settings: row.json("settings")?,
-        pending: row.count("pending")?,
-        last_delivered_at: row.at_opt("last_delivered_at")?,
-        failing_since: row.at_opt("failing_since")?,
+        pending: row.unsigned("pending")?,
+        last_delivered_at: row.timestamp_opt("last_delivered_at")?,
+        failing_since: row.timestamp_opt("failing_since")?,
         last_error: row.cell("last_error")?,
     })
 }
 
-fn missing(id: &ChannelId) -> StoreError {
+fn channel_not_found(id: &ChannelId) -> StoreError {
     StoreError::not_found("notification channel", id)
 }
 
 impl Store {
     /// All channels, by name.
     pub async fn channels(&self) -> Result<Vec<Channel>> {
-        self.reader().all(select!("ORDER BY name"), READING).await?.iter().map(channel).collect()
+        self.reader().all(select!("ORDER BY name"), READING).await?.iter().map(channel_from_row).collect()
     }
 
     /// A channel with its decrypted secrets.
@@ -57,9 +57,9 @@ impl Store {
     /// `NotFound`.
     pub async fn channel(&self, id: &ChannelId) -> Result<(Channel, SecretString)> {
         let row = self.reader().optional(select!("WHERE id = ?").bind(id.as_str()), READING).await?;
-        let row = row.ok_or_else(|| missing(id))?;
+        let row = row.ok_or_else(|| channel_not_found(id))?;
         let secret: SecretId = row.parsed("secret")?;
-        Ok((channel(&row)?, self.secret(&secret, PURPOSE).await?.ok_or_else(|| missing(id))?))
+        Ok((channel_from_row(&row)?, self.secret(&secret, PURPOSE).await?.ok_or_else(|| channel_not_found(id))?))
     }
 
     /// The oldest notifications in a channel's queue, with their sequence numbers.
@@ -94,7 +94,7 @@ impl Tx {
         )
         .bind(id.as_str())
         .bind(name.to_owned())
-        .bind(cells::word("kind", &kind)?)
+        .bind(cells::variant_name("kind", &kind)?)
         .bind(cells::json("settings", settings)?)
         .bind(secret_id.as_str());
         self.execute(query, "saving a notification channel").await.map(drop)
@@ -108,7 +108,7 @@ impl Tx {
         self.delete_channel_secret(id).await?;
         let query = sqlx::query("DELETE FROM notification_channels WHERE id = ? RETURNING name").bind(id.as_str());
         let rows = self.all(query, "deleting a notification channel").await?;
-        rows.first().ok_or_else(|| missing(id))?.cell("name")
+        rows.first().ok_or_else(|| channel_not_found(id))?.cell("name")
     }
 
     async fn delete_channel_secret(&mut self, id: &ChannelId) -> Result<()> {

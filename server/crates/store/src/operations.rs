@@ -107,37 +107,38 @@ use select;
 
 const READING: &str = "reading operations";
 
-fn state(row: &SqliteRow) -> Result<OperationState> {
-    let word: String = row.cell("state")?;
-    OperationState::parse(&word).ok_or_else(|| StoreError::Corrupt { what: format!("unknown operation state: {word}") })
+fn state_from_row(row: &SqliteRow) -> Result<OperationState> {
+    let text: String = row.cell("state")?;
+    OperationState::parse(&text)
+        .ok_or_else(|| StoreError::Corrupt { detail: format!("unknown operation state: {text}") })
 }
 
-fn operation(row: &SqliteRow) -> Result<OperationRow> {
+fn operation_from_row(row: &SqliteRow) -> Result<OperationRow> {
     Ok(OperationRow {
         seq: row.cell("seq")?,
         id: row.parsed("id")?,
         kind: row.cell("kind")?,
-        kind_version: row.count("kind_version")?,
-        class: row.word("class")?,
+        kind_version: row.unsigned("kind_version")?,
+        class: row.variant("class")?,
         title: row.cell("title")?,
         cluster: row.parsed_opt("cluster")?,
         cluster_name: row.cell("cluster_name")?,
         actor: row.cell("actor")?,
         plan_json: row.cell("plan_json")?,
         view_json: row.cell("view_json")?,
-        step_count: row.count("step_count")?,
-        state: state(row)?,
+        step_count: row.unsigned("step_count")?,
+        state: state_from_row(row)?,
         reason: row.cell("reason")?,
-        steps_done: row.count("steps_done")?,
-        at_step: row.count("at_step")?,
+        steps_done: row.unsigned("steps_done")?,
+        at_step: row.unsigned("at_step")?,
         soaked: row.cell("soaked")?,
-        started_at: row.at("started_at")?,
-        updated_at: row.at("updated_at")?,
+        started_at: row.timestamp("started_at")?,
+        updated_at: row.timestamp("updated_at")?,
     })
 }
 
-async fn one(db: &mut impl Db, id: &OperationId) -> Result<Option<OperationRow>> {
-    db.optional(select!("WHERE id = ?").bind(id.as_str()), READING).await?.as_ref().map(operation).transpose()
+async fn fetch_by_id(db: &mut impl Db, id: &OperationId) -> Result<Option<OperationRow>> {
+    db.optional(select!("WHERE id = ?").bind(id.as_str()), READING).await?.as_ref().map(operation_from_row).transpose()
 }
 
 impl Store {
@@ -146,7 +147,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn operation(&self, id: &OperationId) -> Result<Option<OperationRow>> {
-        one(&mut self.reader(), id).await
+        fetch_by_id(&mut self.reader(), id).await
     }
 
     /// Where it is, without reading its plan; none when there is no such operation.
@@ -155,7 +156,7 @@ impl Store {
     /// The database failed.
     pub async fn operation_state(&self, id: &OperationId) -> Result<Option<OperationState>> {
         let query = sqlx::query("SELECT state FROM operations WHERE id = ?").bind(id.as_str());
-        self.reader().optional(query, READING).await?.as_ref().map(state).transpose()
+        self.reader().optional(query, READING).await?.as_ref().map(state_from_row).transpose()
     }
 }
 
@@ -165,7 +166,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn operation(&mut self, id: &OperationId) -> Result<Option<OperationRow>> {
-        one(self, id).await
+        fetch_by_id(self, id).await
     }
 
     /// The unfinished operation that works on a cluster, as this change sees it.
@@ -183,12 +184,12 @@ impl Tx {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn unfinished_operation_with(&mut self, word: &str) -> Result<Option<OperationId>> {
+    pub async fn unfinished_operation_referencing(&mut self, text: &str) -> Result<Option<OperationId>> {
         let query = sqlx::query(
             "SELECT id FROM operations WHERE state NOT IN ('done', 'unwound', 'handed_over') AND instr(plan_json, ?) > 0
              LIMIT 1",
         );
-        let row = self.optional(query.bind(word.to_owned()), READING).await?;
+        let row = self.optional(query.bind(text.to_owned()), READING).await?;
         row.map(|row| row.parsed("id")).transpose()
     }
 
@@ -198,26 +199,26 @@ impl Tx {
     /// `Claimed` by another unfinished operation; `NotFound` for a host that is not registered. Nothing was written.
     pub async fn insert_operation(&mut self, new: &NewOperation) -> Result<()> {
         self.check_claims(new).await?;
-        self.part().await?;
-        let result = self.insert_operation_parts(new).await;
-        self.end_part(result).await
+        self.savepoint().await?;
+        let result = self.insert_operation_inner(new).await;
+        self.end_savepoint(result).await
     }
 
     async fn check_claims(&mut self, new: &NewOperation) -> Result<()> {
-        if let Some(by) = self.claim_of_cluster(new.cluster.as_ref(), &new.cluster_name).await? {
-            return Err(StoreError::Claimed { by, what: format!("cluster {}", new.cluster_name) });
+        if let Some(holder) = self.claim_of_cluster(new.cluster.as_ref(), &new.cluster_name).await? {
+            return Err(StoreError::Claimed { holder, object: format!("cluster {}", new.cluster_name) });
         }
         for id in &new.hosts {
             let host = self.host(id).await?.ok_or_else(|| StoreError::not_found("host", id))?;
-            if let Some(by) = host.operation {
-                return Err(StoreError::Claimed { by, what: format!("host {}", host.name) });
+            if let Some(holder) = host.operation {
+                return Err(StoreError::Claimed { holder, object: format!("host {}", host.name) });
             }
         }
         if new.cluster_name.is_empty()
             && new.hosts.is_empty()
-            && let Some(by) = self.claim_of_console(&new.kind).await?
+            && let Some(holder) = self.claim_of_console(&new.kind).await?
         {
-            return Err(StoreError::Claimed { by, what: "this kind of operation".into() });
+            return Err(StoreError::Claimed { holder, object: "this kind of operation".into() });
         }
         Ok(())
     }
@@ -242,7 +243,7 @@ impl Tx {
         self.optional(query, READING).await?.map(|row| row.parsed("id")).transpose()
     }
 
-    async fn insert_operation_parts(&mut self, new: &NewOperation) -> Result<()> {
+    async fn insert_operation_inner(&mut self, new: &NewOperation) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO operations (id, kind, kind_version, class, title, cluster, cluster_name, actor, approved_by, plan_json,
                  view_json, step_count, state, started_at, updated_at)
@@ -251,7 +252,7 @@ impl Tx {
         .bind(new.id.as_str())
         .bind(new.kind.as_str())
         .bind(new.kind_version)
-        .bind(cells::word("class", &new.class)?)
+        .bind(cells::variant_name("class", &new.class)?)
         .bind(new.title.as_str())
         .bind(new.cluster.as_ref().map(ClusterId::as_str))
         .bind(new.cluster_name.as_str())
@@ -276,9 +277,9 @@ impl Tx {
     ///
     /// # Errors
     /// `NotFound`.
-    pub async fn set_soaked(&mut self, id: &OperationId, held: bool) -> Result<()> {
-        let query = sqlx::query("UPDATE operations SET soaked = ? WHERE id = ?").bind(held);
-        self.change_operation(id, query).await
+    pub async fn set_soaked(&mut self, id: &OperationId, stayed_healthy: bool) -> Result<()> {
+        let query = sqlx::query("UPDATE operations SET soaked = ? WHERE id = ?").bind(stayed_healthy);
+        self.update_operation(id, query).await
     }
 
     /// Writes the cache of the log. Ending frees the claims of hosts by a trigger, that of the cluster by its index.
@@ -298,12 +299,12 @@ impl Tx {
         .bind(steps.0)
         .bind(steps.1)
         .bind(at.0);
-        self.change_operation(id, query).await
+        self.update_operation(id, query).await
     }
 
     /// Binds the id last.
-    async fn change_operation(&mut self, id: &OperationId, query: Query) -> Result<()> {
+    async fn update_operation(&mut self, id: &OperationId, query: Query) -> Result<()> {
         let query = query.bind(id.as_str());
-        self.change(query, "changing an operation", || StoreError::not_found("operation", id)).await
+        self.execute_one(query, "changing an operation", || StoreError::not_found("operation", id)).await
     }
 }

@@ -3,15 +3,15 @@
 use crate::{
     Result, Store, StoreError, Tx,
     cells::{self, Cells},
-    seal::Place,
-    secrets::sealed,
+    encryption::EncryptionContext,
+    secrets::encrypted_from_row,
     tx::{Db, Query},
 };
 use quorate_domain::{ClusterId, SecretId, cluster::Scheme, pki::CaSlot};
 use secrecy::SecretString;
 
 pub(crate) const PURPOSE: &str = "private key of a certificate";
-const MEMBER: &str = "member:";
+const MEMBER_PREFIX: &str = "member:";
 const READING: &str = "reading certificates";
 
 /// Identifies a certificate within its cluster.
@@ -27,12 +27,12 @@ impl CertificateName {
     fn text(&self) -> String {
         match self {
             Self::Ca(slot) => slot.as_str().to_owned(),
-            Self::Member(member) => format!("{MEMBER}{member}"),
+            Self::Member(member) => format!("{MEMBER_PREFIX}{member}"),
         }
     }
 
     fn parse(text: &str) -> Self {
-        match text.strip_prefix(MEMBER) {
+        match text.strip_prefix(MEMBER_PREFIX) {
             Some(member) => Self::Member(member.to_owned()),
             None if text == CaSlot::Next.as_str() => Self::Ca(CaSlot::Next),
             None => Self::Ca(CaSlot::Current),
@@ -41,18 +41,18 @@ impl CertificateName {
 }
 
 /// The row that an encrypted key is bound to.
-pub(crate) fn row_of(cluster: &str, name: &str) -> String {
+pub(crate) fn row_id(cluster: &str, name: &str) -> String {
     format!("{cluster}/{name}")
 }
 
-fn place(row: &str) -> Place<'_> {
-    Place { table: "cluster_certificates", row, purpose: PURPOSE }
+fn encryption_context(row: &str) -> EncryptionContext<'_> {
+    EncryptionContext { table: "cluster_certificates", row, purpose: PURPOSE }
 }
 
 fn select(cluster: &ClusterId, name: &CertificateName) -> (Query, String) {
     let query =
         sqlx::query("SELECT certificate, key_id, sealed FROM cluster_certificates WHERE cluster = ? AND name = ?");
-    (query.bind(cluster.as_str()).bind(name.text()), row_of(cluster.as_str(), &name.text()))
+    (query.bind(cluster.as_str()).bind(name.text()), row_id(cluster.as_str(), &name.text()))
 }
 
 impl Store {
@@ -77,9 +77,9 @@ impl Store {
         cluster: &ClusterId,
         name: &CertificateName,
     ) -> Result<Option<(String, SecretString)>> {
-        let (query, bound_to) = select(cluster, name);
+        let (query, row_id) = select(cluster, name);
         let Some(row) = self.reader().optional(query, READING).await? else { return Ok(None) };
-        Ok(Some((row.cell("certificate")?, self.unseal(place(&bound_to), &sealed(&row)?)?)))
+        Ok(Some((row.cell("certificate")?, self.decrypt(encryption_context(&row_id), &encrypted_from_row(&row)?)?)))
     }
 
     /// Whether a cluster's certificates are renewed automatically. True for a cluster that is not registered yet.
@@ -102,9 +102,9 @@ impl Tx {
         cluster: &ClusterId,
         name: &CertificateName,
     ) -> Result<Option<(String, SecretString)>> {
-        let (query, bound_to) = select(cluster, name);
+        let (query, row_id) = select(cluster, name);
         let Some(row) = self.optional(query, READING).await? else { return Ok(None) };
-        Ok(Some((row.cell("certificate")?, self.unseal(place(&bound_to), &sealed(&row)?)?)))
+        Ok(Some((row.cell("certificate")?, self.decrypt(encryption_context(&row_id), &encrypted_from_row(&row)?)?)))
     }
 
     /// Stores or replaces a certificate with its key.
@@ -118,7 +118,7 @@ impl Tx {
         certificate: &str,
         key: &SecretString,
     ) -> Result<()> {
-        let key = self.seal(place(&row_of(cluster.as_str(), &name.text())), key)?;
+        let key = self.encrypt(encryption_context(&row_id(cluster.as_str(), &name.text())), key)?;
         let query = sqlx::query(
             "INSERT OR REPLACE INTO cluster_certificates (cluster, name, certificate, key_id, sealed)
              VALUES (?, ?, ?, ?, ?)",
@@ -151,7 +151,7 @@ impl Tx {
     /// `NotFound`.
     pub async fn set_auto_renew(&mut self, cluster: &ClusterId, enabled: bool) -> Result<()> {
         let query = sqlx::query("UPDATE clusters SET auto_renew = ? WHERE id = ?").bind(enabled).bind(cluster.as_str());
-        self.change(query, "changing a cluster", || StoreError::not_found("cluster", cluster)).await
+        self.execute_one(query, "changing a cluster", || StoreError::not_found("cluster", cluster)).await
     }
 
     /// Sets the scheme and the credentials of a cluster. `None` keeps the current value.
@@ -166,9 +166,9 @@ impl Tx {
     ) -> Result<()> {
         let query =
             sqlx::query("UPDATE clusters SET scheme = coalesce(?, scheme), access = coalesce(?, access) WHERE id = ?")
-                .bind(scheme.map(|scheme| cells::word("scheme", &scheme)).transpose()?)
+                .bind(scheme.map(|scheme| cells::variant_name("scheme", &scheme)).transpose()?)
                 .bind(access.map(SecretId::as_str))
                 .bind(cluster.as_str());
-        self.change(query, "changing a cluster", || StoreError::not_found("cluster", cluster)).await
+        self.execute_one(query, "changing a cluster", || StoreError::not_found("cluster", cluster)).await
     }
 }

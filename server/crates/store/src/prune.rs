@@ -2,7 +2,10 @@
 //! expired at once, and the oldest of kept values where there are too many; audit rows, operations and their logs never. Deletes go in small transactions, so that nobody who
 //! writes waits long.
 
-use crate::{DENSE_MARK_DAYS, MARK_DAYS, Result, Store, StoreError, key_files::DROP_OVER, key_undo::ROOM, tx::Query};
+use crate::{
+    DENSE_MARK_DAYS, MARK_DAYS, Result, Store, StoreError, key_files::DELETE_EXPIRED_FILE, key_undo::UNDO_QUOTA_BYTES,
+    tx::Query,
+};
 use quorate_domain::Timestamp;
 use sqlx::{Executor, Row};
 
@@ -11,13 +14,13 @@ pub const EVENT_DAYS: i64 = 90;
 /// Days that output of ended operations is kept.
 pub const OUTPUT_DAYS: i64 = 30;
 const DAY_MILLIS: i64 = 24 * 60 * 60 * 1000;
-const ROWS_AT_ONCE: i64 = 2000;
+const BATCH_ROWS: i64 = 2000;
 /// Pages given back to the file system at once; 4 KiB each.
-const PAGES_AT_ONCE: &str = "PRAGMA incremental_vacuum(2000)";
+const VACUUM_BATCH: &str = "PRAGMA incremental_vacuum(2000)";
 
 /// How many rows went.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Pruned {
+pub struct PruneCounts {
     /// Status events of clusters.
     pub events: u64,
     /// Events of hosts.
@@ -29,7 +32,7 @@ pub struct Pruned {
     /// One-time codes.
     pub codes: u64,
     /// Accesses to clusters that no cluster needs.
-    pub accesses: u64,
+    pub credentials: u64,
     /// Values that were kept so that changes of keys could be taken back.
     pub key_undos: u64,
     /// Files of keys.
@@ -46,22 +49,22 @@ impl Store {
     ///
     /// # Errors
     /// The database failed; what was deleted before stays deleted.
-    pub async fn prune(&self, now: Timestamp) -> Result<Pruned> {
-        let before = |days: i64| now.0.saturating_sub(days * DAY_MILLIS);
+    pub async fn prune(&self, now: Timestamp) -> Result<PruneCounts> {
+        let days_ago = |days: i64| now.0.saturating_sub(days * DAY_MILLIS);
         let events = self
-            .delete_old(before(EVENT_DAYS), || {
+            .delete_in_batches(days_ago(EVENT_DAYS), || {
                 sqlx::query(
                     "DELETE FROM cluster_events WHERE seq IN (SELECT seq FROM cluster_events WHERE at < ? LIMIT ?)",
                 )
             })
             .await?;
         let host_events = self
-            .delete_old(before(EVENT_DAYS), || {
+            .delete_in_batches(days_ago(EVENT_DAYS), || {
                 sqlx::query("DELETE FROM host_events WHERE seq IN (SELECT seq FROM host_events WHERE at < ? LIMIT ?)")
             })
             .await?;
         let output_lines = self
-            .delete_old(before(OUTPUT_DAYS), || {
+            .delete_in_batches(days_ago(OUTPUT_DAYS), || {
                 sqlx::query(
                     "DELETE FROM operation_output WHERE rowid IN (
                          SELECT o.rowid FROM operation_output o JOIN operations ON operations.id = o.operation
@@ -70,19 +73,19 @@ impl Store {
             })
             .await?;
         let sessions = self
-            .delete_old(now.0, || {
+            .delete_in_batches(now.0, || {
                 sqlx::query(
                     "DELETE FROM sessions WHERE rowid IN (SELECT rowid FROM sessions WHERE expires_at <= ? LIMIT ?)",
                 )
             })
             .await?;
         let codes = self
-            .delete_old(now.0, || {
+            .delete_in_batches(now.0, || {
                 sqlx::query("DELETE FROM codes WHERE rowid IN (SELECT rowid FROM codes WHERE expires_at <= ? LIMIT ?)")
             })
             .await?;
-        let accesses = self
-            .delete_old(now.0.saturating_sub(DAY_MILLIS), || {
+        let credentials = self
+            .delete_in_batches(now.0.saturating_sub(DAY_MILLIS), || {
                 // An unfinished operation may bring a cluster back with the access that it had.
                 sqlx::query(
                     "DELETE FROM secrets WHERE id IN (SELECT s.id FROM secrets s
@@ -94,15 +97,15 @@ impl Store {
                 )
             })
             .await?;
-        self.prune_alerts(Timestamp(before(EVENT_DAYS))).await?;
+        self.prune_alerts(Timestamp(days_ago(EVENT_DAYS))).await?;
         self.delete_unused_certificates().await?;
         let key_undos = self
-            .delete_old(now.0, || {
+            .delete_in_batches(now.0, || {
                 sqlx::query("DELETE FROM key_undo WHERE rowid IN (SELECT rowid FROM key_undo WHERE until <= ? LIMIT ?)")
             })
             .await?;
-        let oldest = self
-            .delete_old(ROOM, || {
+        let over_quota = self
+            .delete_in_batches(UNDO_QUOTA_BYTES, || {
                 sqlx::query(
                     "DELETE FROM key_undo WHERE rowid IN (SELECT id FROM (
                          SELECT rowid AS id,
@@ -111,18 +114,18 @@ impl Store {
                 )
             })
             .await?;
-        let key_undos = key_undos + oldest;
+        let key_undos = key_undos + over_quota;
         // One by one: a file can be a quarter of a gigabyte.
-        let key_files = self.delete_old(now.0, || sqlx::query(DROP_OVER)).await?;
+        let key_files = self.delete_in_batches(now.0, || sqlx::query(DELETE_EXPIRED_FILE)).await?;
         let old_marks = self
-            .delete_old(before(MARK_DAYS), || {
+            .delete_in_batches(days_ago(MARK_DAYS), || {
                 sqlx::query(
                     "DELETE FROM revision_marks WHERE rowid IN (SELECT rowid FROM revision_marks WHERE at < ? LIMIT ?)",
                 )
             })
             .await?;
         let dense_marks = self
-            .delete_old(before(DENSE_MARK_DAYS), || {
+            .delete_in_batches(days_ago(DENSE_MARK_DAYS), || {
                 sqlx::query(
                     "DELETE FROM revision_marks WHERE rowid IN (SELECT m.rowid FROM revision_marks m WHERE m.at < ?
                          AND EXISTS (SELECT 1 FROM revision_marks l WHERE l.cluster = m.cluster AND l.at > m.at
@@ -133,7 +136,7 @@ impl Store {
         let revision_marks = old_marks + dense_marks;
         // One that was good once has a digest, and perhaps bytes in its vault: a person deletes it.
         let failed_snapshots = self
-            .delete_old(before(EVENT_DAYS), || {
+            .delete_in_batches(days_ago(EVENT_DAYS), || {
                 sqlx::query(
                     "DELETE FROM snapshots WHERE rowid IN (SELECT rowid FROM snapshots
                          WHERE state = 'failed' AND sha256 = '' AND at < ? LIMIT ?)",
@@ -141,13 +144,13 @@ impl Store {
             })
             .await?;
         self.shrink().await?;
-        Ok(Pruned {
+        Ok(PruneCounts {
             events,
             host_events,
             output_lines,
             sessions,
             codes,
-            accesses,
+            credentials,
             key_undos,
             key_files,
             revision_marks,
@@ -169,28 +172,28 @@ impl Store {
 
     /// Gives free pages back, some at a time, so that others write in between.
     async fn shrink(&self) -> Result<()> {
-        const DOING: &str = "shrinking the database";
-        let driver = |error| StoreError::driver(DOING, error);
-        let mut free = i64::MAX;
+        const ACTION: &str = "shrinking the database";
+        let to_error = |error| StoreError::driver(ACTION, error);
+        let mut previous_free_pages = i64::MAX;
         loop {
-            let mut conn = self.writer().acquire().await.map_err(driver)?;
-            conn.execute(PAGES_AT_ONCE).await.map_err(driver)?;
-            let row = sqlx::query("PRAGMA freelist_count").fetch_one(&mut *conn).await.map_err(driver)?;
-            let left: i64 = row.try_get(0).map_err(driver)?;
-            if left == 0 || left >= free {
+            let mut conn = self.writer().acquire().await.map_err(to_error)?;
+            conn.execute(VACUUM_BATCH).await.map_err(to_error)?;
+            let row = sqlx::query("PRAGMA freelist_count").fetch_one(&mut *conn).await.map_err(to_error)?;
+            let free_pages: i64 = row.try_get(0).map_err(to_error)?;
+            if free_pages == 0 || free_pages >= previous_free_pages {
                 // The file itself shrinks when its WAL is taken over; passive, because nobody should wait for that.
-                conn.execute("PRAGMA wal_checkpoint(PASSIVE)").await.map_err(driver)?;
+                conn.execute("PRAGMA wal_checkpoint(PASSIVE)").await.map_err(to_error)?;
                 return Ok(());
             }
-            free = left;
+            previous_free_pages = free_pages;
         }
     }
 
-    async fn delete_old(&self, before: i64, query: impl Fn() -> Query) -> Result<u64> {
+    async fn delete_in_batches(&self, threshold: i64, query: impl Fn() -> Query) -> Result<u64> {
         let mut deleted = 0;
         loop {
             let mut tx = self.begin().await?;
-            let rows = tx.execute(query().bind(before).bind(ROWS_AT_ONCE), "pruning").await?;
+            let rows = tx.execute(query().bind(threshold).bind(BATCH_ROWS), "pruning").await?;
             tx.commit().await?;
             deleted += rows;
             if rows == 0 {

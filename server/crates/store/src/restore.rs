@@ -4,9 +4,9 @@
 
 use crate::{
     MasterKey, Result, Store, StoreError,
-    copies::{self, CopyStamp, STAMP, alone, whole},
     data_dir::{self, DATABASE_FILE, KEY_FILE},
-    store::{is_later, one_writer, schema},
+    database_backup::{self, BackupStamp, STAMP_SETTING, check_integrity, standalone_options},
+    store::{is_newer_schema, schema_version, single_connection_pool},
 };
 use quorate_domain::Timestamp;
 use sqlx::Row;
@@ -18,12 +18,12 @@ use std::{
 };
 
 /// Where a copy lies until it is good.
-const STAGING: &str = "restoring";
-const SUFFIXES: [&str; 3] = ["", "-wal", "-shm"];
+const STAGING_DIR: &str = "restoring";
+const DATABASE_SUFFIXES: [&str; 3] = ["", "-wal", "-shm"];
 
 /// A copy on its way back; it is removed if it is dropped before it is placed.
 #[derive(Debug)]
-pub struct Staged {
+pub struct StagedBackup {
     data_dir: PathBuf,
     dir: PathBuf,
     /// Bytes of the database.
@@ -33,21 +33,21 @@ pub struct Staged {
 }
 
 /// Where what was there before is now; none if nothing was.
-pub type Replaced = Option<PathBuf>;
+pub type ReplacedDir = Option<PathBuf>;
 
-impl Staged {
+impl StagedBackup {
     /// Reads a copy to its end and proves it. Blocks. The caller holds the data directory's lock.
     ///
     /// # Errors
     /// `Conflict` when the data directory has a database and it is not to be replaced; `Copy` when it is no whole copy; `DiskFull`,
     /// `Io`. Nothing is left then.
-    pub fn read(data_dir: &Path, source: impl Read, unproven: bool, replace: bool) -> Result<Self> {
-        refuse(data_dir, None, replace)?;
-        let dir = data_dir.join(STAGING);
-        remove(&dir)?;
+    pub fn read(data_dir: &Path, source: impl Read, allow_unverified: bool, replace: bool) -> Result<Self> {
+        check_conflicts(data_dir, None, replace)?;
+        let dir = data_dir.join(STAGING_DIR);
+        remove_dir(&dir)?;
         DirBuilder::new().mode(0o700).create(&dir).map_err(StoreError::io("creating the directory", &dir))?;
         let mut staged = Self { data_dir: data_dir.to_owned(), dir, bytes: 0, sha256: String::new() };
-        (staged.bytes, staged.sha256) = copies::unseal(source, &staged.database(), unproven)?;
+        (staged.bytes, staged.sha256) = database_backup::extract_backup(source, &staged.database(), allow_unverified)?;
         Ok(staged)
     }
 
@@ -63,35 +63,35 @@ impl Staged {
     pub async fn open(&self, key: MasterKey, now: Timestamp) -> Result<Store> {
         self.check(now).await?;
         Store::open(&self.dir, key).await.map_err(|error| match error {
-            StoreError::NewerSchema { .. } => later(),
+            StoreError::NewerSchema { .. } => later_release_error(),
             other => other,
         })
     }
 
     async fn check(&self, now: Timestamp) -> Result<()> {
-        let copy = one_writer(alone(&self.database()));
-        let checked = async {
-            whole(&copy).await.map_err(|error| match error {
-                StoreError::Corrupt { what } => {
-                    StoreError::Copy { what: format!("The backup is corrupt ({what}). Use another backup") }
-                }
+        let backup = single_connection_pool(standalone_options(&self.database()));
+        let result = async {
+            check_integrity(&backup).await.map_err(|error| match error {
+                StoreError::Corrupt { detail: message } => StoreError::InvalidBackup {
+                    message: format!("The backup is corrupt ({message}). Use another backup"),
+                },
                 other => other,
             })?;
             let tables = "SELECT COUNT(*) FROM sqlite_schema
                  WHERE name IN ('master_key_check', 'settings', 'audit', '_sqlx_migrations')";
-            let failed = |error| StoreError::driver("reading the backup", error);
-            let row = sqlx::query(tables).fetch_one(&copy).await.map_err(failed)?;
-            if row.try_get::<i64, _>(0).map_err(failed)? != 4 {
-                return Err(StoreError::Copy { what: "The file is not a Quorate database".into() });
+            let to_error = |error| StoreError::driver("reading the backup", error);
+            let row = sqlx::query(tables).fetch_one(&backup).await.map_err(to_error)?;
+            if row.try_get::<i64, _>(0).map_err(to_error)? != 4 {
+                return Err(StoreError::InvalidBackup { message: "The file is not a Quorate database".into() });
             }
-            if is_later(schema(&copy).await?) {
-                return Err(later());
+            if is_newer_schema(schema_version(&backup).await?) {
+                return Err(later_release_error());
             }
-            stamp_unless_stamped(&copy, now).await
+            ensure_stamp(&backup, now).await
         };
-        let checked = checked.await;
-        copy.close().await;
-        checked
+        let result = result.await;
+        backup.close().await;
+        result
     }
 
     /// Puts the database, which nobody may have open any more, and its key where they belong. Without `key` the key comes from
@@ -99,20 +99,20 @@ impl Staged {
     ///
     /// # Errors
     /// `Conflict` when the data directory has a database, or another key, and they are not to be replaced; `DiskFull`, `Io`.
-    pub fn place(self, key: Option<&MasterKey>, replace: bool, now: Timestamp) -> Result<Replaced> {
+    pub fn install(self, key: Option<&MasterKey>, replace: bool, now: Timestamp) -> Result<ReplacedDir> {
         let data_dir = self.data_dir.clone();
         // Nobody opens the old one, or makes a new one, meanwhile.
         let _open = data_dir::lock_for_open(&data_dir)?;
-        refuse(&data_dir, key, replace)?;
+        check_conflicts(&data_dir, key, replace)?;
         let staged = self.database();
-        if SUFFIXES.iter().skip(1).any(|suffix| data_dir::beside(&staged, suffix).exists()) {
-            let what = "The restored database was not closed cleanly; run the restore again".into();
-            return Err(StoreError::Copy { what });
+        if DATABASE_SUFFIXES.iter().skip(1).any(|suffix| data_dir::with_suffix(&staged, suffix).exists()) {
+            let message = "The restored database was not closed cleanly; run the restore again".into();
+            return Err(StoreError::InvalidBackup { message });
         }
         fs::File::open(&staged).and_then(|file| file.sync_all()).map_err(StoreError::io("flushing", &staged))?;
         let replaced = set_aside(&data_dir, key, now)?;
         if let Some(key) = key {
-            key.place(&data_dir)?;
+            key.install(&data_dir)?;
         }
         let database = data_dir.join(DATABASE_FILE);
         fs::rename(&staged, &database).map_err(StoreError::io("placing", &database))?;
@@ -121,85 +121,87 @@ impl Staged {
     }
 }
 
-impl Drop for Staged {
+impl Drop for StagedBackup {
     fn drop(&mut self) {
-        if let Err(error) = remove(&self.dir) {
+        if let Err(error) = remove_dir(&self.dir) {
             tracing::warn!(error = %error, "cannot delete the temporary restore files");
         }
     }
 }
 
-fn later() -> StoreError {
-    let what = "The backup was created by a later release of Quorate. Restore it with that release or a later one";
-    StoreError::Copy { what: what.into() }
+fn later_release_error() -> StoreError {
+    let message = "The backup was created by a later release of Quorate. Restore it with that release or a later one";
+    StoreError::InvalidBackup { message: message.into() }
 }
 
 /// A plain file of a console that was stopped says nothing of itself: it is as old as its newest audit row.
-async fn stamp_unless_stamped(copy: &sqlx::SqlitePool, now: Timestamp) -> Result<()> {
-    let failed = |error| StoreError::driver("reading the backup", error);
+async fn ensure_stamp(backup: &sqlx::SqlitePool, now: Timestamp) -> Result<()> {
+    let to_error = |error| StoreError::driver("reading the backup", error);
     let row =
-        sqlx::query("SELECT COALESCE(MAX(at), ?) FROM audit").bind(now.0).fetch_one(copy).await.map_err(failed)?;
-    let stamp = CopyStamp { at: Timestamp(row.try_get(0).map_err(failed)?), release: String::new() };
+        sqlx::query("SELECT COALESCE(MAX(at), ?) FROM audit").bind(now.0).fetch_one(backup).await.map_err(to_error)?;
+    let stamp = BackupStamp { at: Timestamp(row.try_get(0).map_err(to_error)?), release: String::new() };
     sqlx::query("INSERT INTO settings (name, value) VALUES (?, ?) ON CONFLICT (name) DO NOTHING")
-        .bind(STAMP)
-        .bind(crate::cells::json(STAMP, &stamp)?)
-        .execute(copy)
+        .bind(STAMP_SETTING)
+        .bind(crate::cells::json(STAMP_SETTING, &stamp)?)
+        .execute(backup)
         .await
-        .map_err(failed)?;
+        .map_err(to_error)?;
     Ok(())
 }
 
 /// Whether the data directory has what would be overwritten.
-fn refuse(data_dir: &Path, key: Option<&MasterKey>, replace: bool) -> Result<()> {
-    let conflict = |there: &str| {
+fn check_conflicts(data_dir: &Path, key: Option<&MasterKey>, replace: bool) -> Result<()> {
+    let conflict = |existing: &str| {
         let dir = data_dir.display();
-        let what =
-            format!("{dir} already contains {there}; restore into another --data-dir, or move it aside with --replace");
-        Err(StoreError::Conflict { field: "data_dir", what })
+        let message = format!(
+            "{dir} already contains {existing}; restore into another --data-dir, or move it aside with --replace"
+        );
+        Err(StoreError::Conflict { field: "data_dir", message })
     };
     if replace {
         Ok(())
     } else if data_dir.join(DATABASE_FILE).exists() {
         conflict("a database")
-    } else if key.is_some_and(|key| strange_key(data_dir, key)) {
+    } else if key.is_some_and(|key| has_different_key(data_dir, key)) {
         conflict("a different master key")
     } else {
         Ok(())
     }
 }
 
-fn strange_key(data_dir: &Path, key: &MasterKey) -> bool {
+fn has_different_key(data_dir: &Path, key: &MasterKey) -> bool {
     let path = data_dir.join(KEY_FILE);
-    path.exists() && MasterKey::read(&path).map_or(true, |there| there.bytes() != key.bytes())
+    path.exists() && MasterKey::read(&path).map_or(true, |existing| existing.bytes() != key.bytes())
 }
 
 /// Moves what is there into a folder of its own. The database goes before its log: one without its log would be an older one.
-fn set_aside(data_dir: &Path, key: Option<&MasterKey>, now: Timestamp) -> Result<Replaced> {
+fn set_aside(data_dir: &Path, key: Option<&MasterKey>, now: Timestamp) -> Result<ReplacedDir> {
     let database = data_dir.join(DATABASE_FILE);
-    let mut there: Vec<PathBuf> = SUFFIXES.iter().map(|suffix| data_dir::beside(&database, suffix)).collect();
-    there.extend(key.filter(|key| strange_key(data_dir, key)).map(|_| data_dir.join(KEY_FILE)));
-    there.retain(|path| path.exists());
-    if there.is_empty() {
+    let mut existing: Vec<PathBuf> =
+        DATABASE_SUFFIXES.iter().map(|suffix| data_dir::with_suffix(&database, suffix)).collect();
+    existing.extend(key.filter(|key| has_different_key(data_dir, key)).map(|_| data_dir.join(KEY_FILE)));
+    existing.retain(|path| path.exists());
+    if existing.is_empty() {
         return Ok(None);
     }
-    let aside = data_dir.join(format!("replaced-{}", now.to_compact()));
-    DirBuilder::new().mode(0o700).create(&aside).map_err(StoreError::io("creating the directory", &aside))?;
+    let aside_dir = data_dir.join(format!("replaced-{}", now.to_compact()));
+    DirBuilder::new().mode(0o700).create(&aside_dir).map_err(StoreError::io("creating the directory", &aside_dir))?;
     // The old key also goes along where it stays: the old database is nothing without it.
-    if !there.contains(&data_dir.join(KEY_FILE)) && data_dir.join(KEY_FILE).exists() {
-        fs::copy(data_dir.join(KEY_FILE), aside.join(KEY_FILE))
-            .map_err(StoreError::io("copying the key to", &aside))?;
+    if !existing.contains(&data_dir.join(KEY_FILE)) && data_dir.join(KEY_FILE).exists() {
+        fs::copy(data_dir.join(KEY_FILE), aside_dir.join(KEY_FILE))
+            .map_err(StoreError::io("copying the key to", &aside_dir))?;
     }
-    for path in there {
-        let to = aside.join(path.file_name().unwrap_or_default());
+    for path in existing {
+        let to = aside_dir.join(path.file_name().unwrap_or_default());
         fs::rename(&path, &to).map_err(StoreError::io("moving aside", &path))?;
     }
-    data_dir::sync(&aside)?;
+    data_dir::sync(&aside_dir)?;
     data_dir::sync(data_dir)?;
-    Ok(Some(aside))
+    Ok(Some(aside_dir))
 }
 
 /// Removes a folder; well if it is not there.
-fn remove(dir: &Path) -> Result<()> {
+fn remove_dir(dir: &Path) -> Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StoreError::io("removing", dir)(error)),
         _ => Ok(()),

@@ -9,12 +9,11 @@ use crate::{
     DataDirLock, MasterKey, NewAudit, Result, Store, StoreError, Tx,
     cells::Cells,
     data_dir::{self, DATABASE_FILE, KEY_FILE},
-    key_files, key_undo, pki,
-    seal::{Place, Sealer},
-    second_factors,
-    secrets::sealed,
+    encryption::{Cipher, EncryptionContext},
+    key_files, key_undo, pki, second_factors,
+    secrets::encrypted_from_row,
     settings,
-    store::CHECK,
+    store::KEY_CHECK_CONTEXT,
     tx::{Db, Query},
 };
 use quorate_domain::{Timestamp, audit::AuditOutcome};
@@ -26,24 +25,24 @@ use std::{
 
 /// What a rotation did.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rotated {
+pub struct RotationReport {
     /// How many values are sealed with the new key.
     pub values: u64,
     /// It only ended what an interrupted one had begun.
     pub resumed: bool,
     /// Where the new key is.
-    pub key: PathBuf,
+    pub key_path: PathBuf,
     /// Where the key before is, until the console was started with the new one.
-    pub old: PathBuf,
+    pub old_key_path: PathBuf,
 }
 
 /// Where the new key lies until it is used.
-pub(crate) fn next(key: &Path) -> PathBuf {
-    data_dir::beside(key, ".new")
+pub(crate) fn new_key_path(key: &Path) -> PathBuf {
+    data_dir::with_suffix(key, ".new")
 }
 
-fn old(key: &Path) -> PathBuf {
-    data_dir::beside(key, ".old")
+fn old_key_path(key: &Path) -> PathBuf {
+    data_dir::with_suffix(key, ".old")
 }
 
 /// Makes another master key and seals everything with it, while no console runs. `key_file` is where the key is, if not in the
@@ -57,65 +56,66 @@ pub async fn rotate_master_key(
     key_file: Option<&Path>,
     actor: &str,
     now: Timestamp,
-) -> Result<Rotated> {
+) -> Result<RotationReport> {
     if !data_dir.join(DATABASE_FILE).exists() {
-        return Err(StoreError::NothingToRotate { path: data_dir.to_owned(), what: "database" });
+        return Err(StoreError::NothingToRotate { path: data_dir.to_owned(), missing: "database" });
     }
     let _serve = DataDirLock::acquire(data_dir)?;
     let path = key_file.map_or_else(|| data_dir.join(KEY_FILE), Path::to_owned);
-    let was = MasterKey::existing(&path)?;
-    let was = was.ok_or_else(|| StoreError::NothingToRotate { path: path.clone(), what: "master key" })?;
-    let before = Sealer::new(&was).key_id().to_owned();
-    let store = Store::open(data_dir, was).await?;
+    let current_key = MasterKey::read_if_exists(&path)?;
+    let current_key =
+        current_key.ok_or_else(|| StoreError::NothingToRotate { path: path.clone(), missing: "master key" })?;
+    let previous_key_id = Cipher::new(&current_key).key_id().to_owned();
+    let store = Store::open(data_dir, current_key).await?;
     // Opening ends what was interrupted after everything was sealed anew.
-    let resumed = store.key_id() != before;
-    let values = if resumed { 0 } else { reseal(&store, &path, actor, now).await? };
+    let resumed = store.key_id() != previous_key_id;
+    let values = if resumed { 0 } else { reencrypt(&store, &path, actor, now).await? };
     store.close().await;
     if !resumed {
-        put_in_place(&path)?;
+        install_new_key(&path)?;
     }
-    Ok(Rotated { values, resumed, old: old(&path), key: path })
+    Ok(RotationReport { values, resumed, old_key_path: old_key_path(&path), key_path: path })
 }
 
 /// Writes the new key beside the old one and seals everything with it.
-async fn reseal(store: &Store, path: &Path, actor: &str, now: Timestamp) -> Result<u64> {
-    let sealer = Sealer::new(&MasterKey::draw(&next(path), path)?);
+async fn reencrypt(store: &Store, path: &Path, actor: &str, now: Timestamp) -> Result<u64> {
+    let cipher = Cipher::new(&MasterKey::generate(&new_key_path(path), path)?);
     // What is overwritten must not stay readable in the file for whoever has the old key.
-    let doing = |error| StoreError::driver("preparing the database", error);
-    store.writer().execute("PRAGMA secure_delete = ON").await.map_err(doing)?;
+    let to_error = |error| StoreError::driver("preparing the database", error);
+    store.writer().execute("PRAGMA secure_delete = ON").await.map_err(to_error)?;
     let mut tx = store.begin().await?;
-    let values = tx.seal_anew(&sealer).await?;
-    let told = NewAudit {
+    let values = tx.reencrypt_all(&cipher).await?;
+    let entry = NewAudit {
         at: now,
         actor: actor.to_owned(),
         source: String::new(),
         action: "secrets.rotate".into(),
         object: "master key".into(),
         outcome: AuditOutcome::Ok,
-        detail: format!("re-encrypted {}", quorate_domain::words::counted(values, "value")),
+        detail: format!("re-encrypted {}", quorate_domain::plural::pluralize(values, "value")),
     };
-    tx.insert_audit(&told).await?;
+    tx.insert_audit(&entry).await?;
     tx.commit().await?;
-    store.writer().execute("PRAGMA wal_checkpoint(TRUNCATE)").await.map_err(doing)?;
+    store.writer().execute("PRAGMA wal_checkpoint(TRUNCATE)").await.map_err(to_error)?;
     Ok(values)
 }
 
 /// Gives the new key the name that the console looks for. The old one has both names for a moment, so that there is always one.
-pub(crate) fn put_in_place(key: &Path) -> Result<()> {
-    let (new, kept) = (next(key), old(key));
-    remove(&kept)?;
-    fs::hard_link(key, &kept).map_err(StoreError::io("saving the previous master key as", &kept))?;
+pub(crate) fn install_new_key(key: &Path) -> Result<()> {
+    let (new, backup) = (new_key_path(key), old_key_path(key));
+    remove_if_exists(&backup)?;
+    fs::hard_link(key, &backup).map_err(StoreError::io("saving the previous master key as", &backup))?;
     fs::rename(&new, key).map_err(StoreError::io("installing", key))?;
     data_dir::sync(key.parent().unwrap_or(Path::new("/")))
 }
 
 /// Removes what a rotation left.
-pub(crate) fn tidy(key: &Path) -> Result<()> {
-    remove(&old(key))?;
-    remove(&next(key))
+pub(crate) fn remove_rotation_files(key: &Path) -> Result<()> {
+    remove_if_exists(&old_key_path(key))?;
+    remove_if_exists(&new_key_path(key))
 }
 
-fn remove(path: &Path) -> Result<()> {
+fn remove_if_exists(path: &Path) -> Result<()> {
     // Looked for first: systemd's credentials lie where even removing nothing is refused.
     let removed = fs::symlink_metadata(path).and_then(|_| fs::remove_file(path));
     match removed {
@@ -125,17 +125,17 @@ fn remove(path: &Path) -> Result<()> {
 }
 
 /// A table with sealed values: how its rows are read and written, and where a value stands in it.
-struct Table {
+struct EncryptedTable {
     name: &'static str,
     read: fn() -> Query,
     write: fn() -> Query,
     /// Row and purpose.
-    place: fn(&SqliteRow) -> Result<(String, String)>,
+    context: fn(&SqliteRow) -> Result<(String, String)>,
 }
 
 macro_rules! table {
     ($name:literal, $columns:literal, $place:expr) => {
-        Table {
+        EncryptedTable {
             name: $name,
             read: || {
                 sqlx::query(concat!(
@@ -147,42 +147,42 @@ macro_rules! table {
                 ))
             },
             write: || sqlx::query(concat!("UPDATE ", $name, " SET key_id = ?, sealed = ? WHERE rowid = ?")),
-            place: $place,
+            context: $place,
         }
     };
 }
 
-const TABLES: [Table; 7] = [
+const TABLES: [EncryptedTable; 7] = [
     table!("secrets", "id, purpose", |row| Ok((row.cell("id")?, row.cell("purpose")?))),
     table!("sealed_settings", "name", |row| Ok((row.cell("name")?, settings::PURPOSE.into()))),
     table!("key_undo", "id", |row| Ok((row.cell("id")?, key_undo::PURPOSE.into()))),
     table!("key_file_parts", "file, number", |row| {
-        Ok((key_files::row_of(row.cell::<String>("file")?, row.count("number")?), key_files::PURPOSE.into()))
+        Ok((key_files::row_id(row.cell::<String>("file")?, row.unsigned("number")?), key_files::PURPOSE.into()))
     }),
     table!("second_factors", "user", |row| Ok((row.cell("user")?, second_factors::PURPOSE.into()))),
     table!("cluster_certificates", "cluster, name", |row| {
-        Ok((pki::row_of(&row.cell::<String>("cluster")?, &row.cell::<String>("name")?), pki::PURPOSE.into()))
+        Ok((pki::row_id(&row.cell::<String>("cluster")?, &row.cell::<String>("name")?), pki::PURPOSE.into()))
     }),
-    table!("master_key_check", "id", |_| Ok((CHECK.row.into(), CHECK.purpose.into()))),
+    table!("master_key_check", "id", |_| Ok((KEY_CHECK_CONTEXT.row.into(), KEY_CHECK_CONTEXT.purpose.into()))),
 ];
 
-const DOING: &str = "re-encrypting with the new master key";
+const ACTION: &str = "re-encrypting with the new master key";
 
 impl Tx {
     /// Unseals every value with the key that it was opened with, and seals it with another; answers how many there were.
-    async fn seal_anew(&mut self, with: &Sealer) -> Result<u64> {
-        self.know_all_tables().await?;
+    async fn reencrypt_all(&mut self, new_cipher: &Cipher) -> Result<u64> {
+        self.ensure_all_tables_known().await?;
         let mut values = 0;
         for table in &TABLES {
             let mut last = i64::MIN;
             loop {
-                let rows = self.all((table.read)().bind(last), DOING).await?;
+                let rows = self.all((table.read)().bind(last), ACTION).await?;
                 for row in &rows {
-                    let (name, purpose) = (table.place)(row)?;
-                    let place = Place { table: table.name, row: &name, purpose: &purpose };
-                    let value = with.seal(place, &self.unseal(place, &sealed(row)?)?)?;
+                    let (name, purpose) = (table.context)(row)?;
+                    let context = EncryptionContext { table: table.name, row: &name, purpose: &purpose };
+                    let value = new_cipher.encrypt(context, &self.decrypt(context, &encrypted_from_row(row)?)?)?;
                     last = row.cell("at")?;
-                    self.execute((table.write)().bind(value.key_id).bind(value.bytes).bind(last), DOING).await?;
+                    self.execute((table.write)().bind(value.key_id).bind(value.bytes).bind(last), ACTION).await?;
                     values += 1;
                 }
                 if rows.is_empty() {
@@ -194,16 +194,16 @@ impl Tx {
         Ok(values - 1)
     }
 
-    async fn know_all_tables(&mut self) -> Result<()> {
+    async fn ensure_all_tables_known(&mut self) -> Result<()> {
         let query = sqlx::query(
             "SELECT m.name AS name FROM sqlite_schema AS m JOIN pragma_table_info(m.name) AS c
              WHERE m.type = 'table' AND c.name = 'sealed'",
         );
-        for row in self.all(query, DOING).await? {
+        for row in self.all(query, ACTION).await? {
             let name: String = row.cell("name")?;
             if !TABLES.iter().any(|table| table.name == name) {
                 return Err(StoreError::Corrupt {
-                    what: format!("table {name} has encrypted values that key rotation does not support"),
+                    detail: format!("table {name} has encrypted values that key rotation does not support"),
                 });
             }
         }

@@ -5,8 +5,8 @@
 use crate::{
     Result, Store, Tx,
     cells::Cells,
-    seal::Place,
-    secrets::sealed,
+    encryption::EncryptionContext,
+    secrets::encrypted_from_row,
     tx::{Db, Query},
 };
 use quorate_domain::{Timestamp, UserId};
@@ -14,8 +14,8 @@ use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
 const READING: &str = "reading a second factor";
-const CHANGING: &str = "changing a second factor";
-const SPENDING: &str = "marking a code as used";
+const UPDATING: &str = "changing a second factor";
+const CONSUMING: &str = "marking a code as used";
 
 /// A user's second factor. No `Debug`: it holds the key.
 pub struct SecondFactorRow {
@@ -30,8 +30,8 @@ pub struct SecondFactorRow {
 /// What every key is sealed for.
 pub(crate) const PURPOSE: &str = "key";
 
-fn place(user: &UserId) -> Place<'_> {
-    Place { table: "second_factors", row: user.as_str(), purpose: PURPOSE }
+fn encryption_context(user: &UserId) -> EncryptionContext<'_> {
+    EncryptionContext { table: "second_factors", row: user.as_str(), purpose: PURPOSE }
 }
 
 fn select(user: &UserId) -> Query {
@@ -43,8 +43,12 @@ fn select(user: &UserId) -> Query {
     query.bind(user.as_str())
 }
 
-fn row_of(row: &SqliteRow, key: SecretString) -> Result<SecondFactorRow> {
-    Ok(SecondFactorRow { key, confirmed_at: row.at_opt("confirmed_at")?, recovery_codes: row.count("codes")? })
+fn second_factor_from_row(row: &SqliteRow, key: SecretString) -> Result<SecondFactorRow> {
+    Ok(SecondFactorRow {
+        key,
+        confirmed_at: row.timestamp_opt("confirmed_at")?,
+        recovery_codes: row.unsigned("codes")?,
+    })
 }
 
 impl Store {
@@ -54,7 +58,10 @@ impl Store {
     /// `Unseal`, `KeyWrong`.
     pub async fn second_factor(&self, user: &UserId) -> Result<Option<SecondFactorRow>> {
         match self.reader().optional(select(user), READING).await? {
-            Some(row) => Ok(Some(row_of(&row, self.unseal(place(user), &sealed(&row)?)?)?)),
+            Some(row) => Ok(Some(second_factor_from_row(
+                &row,
+                self.decrypt(encryption_context(user), &encrypted_from_row(&row)?)?,
+            )?)),
             None => Ok(None),
         }
     }
@@ -85,7 +92,10 @@ impl Tx {
     /// `Unseal`, `KeyWrong`.
     pub async fn second_factor(&mut self, user: &UserId) -> Result<Option<SecondFactorRow>> {
         match self.optional(select(user), READING).await? {
-            Some(row) => Ok(Some(row_of(&row, self.unseal(place(user), &sealed(&row)?)?)?)),
+            Some(row) => Ok(Some(second_factor_from_row(
+                &row,
+                self.decrypt(encryption_context(user), &encrypted_from_row(&row)?)?,
+            )?)),
             None => Ok(None),
         }
     }
@@ -95,16 +105,16 @@ impl Tx {
     /// # Errors
     /// `NotFound` when there is no such user.
     pub async fn propose_second_factor(&mut self, user: &UserId, key: &SecretString) -> Result<bool> {
-        let sealed = self.seal(place(user), key)?;
+        let encrypted = self.encrypt(encryption_context(user), key)?;
         let query = sqlx::query(
             "INSERT INTO second_factors (user, key_id, sealed, last_step) VALUES (?, ?, ?, 0)
              ON CONFLICT (user) DO UPDATE SET key_id = excluded.key_id, sealed = excluded.sealed, last_step = 0
                  WHERE confirmed_at IS NULL",
         )
         .bind(user.as_str())
-        .bind(sealed.key_id)
-        .bind(sealed.bytes);
-        Ok(self.execute(query, CHANGING).await? > 0)
+        .bind(encrypted.key_id)
+        .bind(encrypted.bytes);
+        Ok(self.execute(query, UPDATING).await? > 0)
     }
 
     /// Makes the proposed one count, by the code of `step`; false when there is none to confirm.
@@ -116,27 +126,27 @@ impl Tx {
             "UPDATE second_factors SET confirmed_at = ?, last_step = ? WHERE user = ? AND confirmed_at IS NULL",
         );
         let query = query.bind(at.0).bind(step).bind(user.as_str());
-        Ok(self.execute(query, CHANGING).await? > 0)
+        Ok(self.execute(query, UPDATING).await? > 0)
     }
 
     /// Spends the code of `step`; false when that one, or one of a later step, was taken before.
     ///
     /// # Errors
     /// The database failed.
-    pub async fn spend_step(&mut self, user: &UserId, step: i64) -> Result<bool> {
+    pub async fn consume_totp_step(&mut self, user: &UserId, step: i64) -> Result<bool> {
         let query = sqlx::query(
             "UPDATE second_factors SET last_step = ?1 WHERE user = ?2 AND confirmed_at IS NOT NULL AND last_step < ?1",
         );
-        Ok(self.execute(query.bind(step).bind(user.as_str()), SPENDING).await? > 0)
+        Ok(self.execute(query.bind(step).bind(user.as_str()), CONSUMING).await? > 0)
     }
 
     /// Spends a recovery code; false for one that is unknown or was used.
     ///
     /// # Errors
     /// The database failed.
-    pub async fn spend_recovery_code(&mut self, user: &UserId, hash: &str) -> Result<bool> {
+    pub async fn consume_recovery_code(&mut self, user: &UserId, hash: &str) -> Result<bool> {
         let query = sqlx::query("DELETE FROM recovery_codes WHERE user = ? AND hash = ?");
-        Ok(self.execute(query.bind(user.as_str()).bind(hash.to_owned()), SPENDING).await? > 0)
+        Ok(self.execute(query.bind(user.as_str()).bind(hash.to_owned()), CONSUMING).await? > 0)
     }
 
     /// Replaces a user's recovery codes.
@@ -144,16 +154,16 @@ impl Tx {
     /// # Errors
     /// `NotFound` when there is no such user.
     pub async fn set_recovery_codes(&mut self, user: &UserId, hashes: &[String]) -> Result<()> {
-        self.part().await?;
-        let result = self.set_recovery_codes_parts(user, hashes).await;
-        self.end_part(result).await
+        self.savepoint().await?;
+        let result = self.set_recovery_codes_inner(user, hashes).await;
+        self.end_savepoint(result).await
     }
 
-    async fn set_recovery_codes_parts(&mut self, user: &UserId, hashes: &[String]) -> Result<()> {
-        self.execute(sqlx::query("DELETE FROM recovery_codes WHERE user = ?").bind(user.as_str()), CHANGING).await?;
+    async fn set_recovery_codes_inner(&mut self, user: &UserId, hashes: &[String]) -> Result<()> {
+        self.execute(sqlx::query("DELETE FROM recovery_codes WHERE user = ?").bind(user.as_str()), UPDATING).await?;
         for hash in hashes {
             let query = sqlx::query("INSERT INTO recovery_codes (user, hash) VALUES (?, ?)");
-            self.execute(query.bind(user.as_str()).bind(hash.clone()), CHANGING).await?;
+            self.execute(query.bind(user.as_str()).bind(hash.clone()), UPDATING).await?;
         }
         Ok(())
     }
@@ -163,7 +173,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn delete_all_recovery_codes(&mut self) -> Result<()> {
-        self.execute(sqlx::query("DELETE FROM recovery_codes"), CHANGING).await?;
+        self.execute(sqlx::query("DELETE FROM recovery_codes"), UPDATING).await?;
         Ok(())
     }
 
@@ -173,10 +183,10 @@ impl Tx {
     /// The database failed.
     pub async fn delete_second_factor(&mut self, user: &UserId) -> Result<bool> {
         let query = sqlx::query("DELETE FROM second_factors WHERE user = ? RETURNING confirmed_at");
-        let gone = self.optional(query.bind(user.as_str()), CHANGING).await?;
-        self.execute(sqlx::query("DELETE FROM recovery_codes WHERE user = ?").bind(user.as_str()), CHANGING).await?;
-        match gone {
-            Some(row) => Ok(row.at_opt("confirmed_at")?.is_some()),
+        let deleted = self.optional(query.bind(user.as_str()), UPDATING).await?;
+        self.execute(sqlx::query("DELETE FROM recovery_codes WHERE user = ?").bind(user.as_str()), UPDATING).await?;
+        match deleted {
+            Some(row) => Ok(row.timestamp_opt("confirmed_at")?.is_some()),
             None => Ok(false),
         }
     }

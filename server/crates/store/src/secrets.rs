@@ -4,7 +4,7 @@
 use crate::{
     Result, Store, Tx,
     cells::Cells,
-    seal::{Place, Sealed},
+    encryption::{EncryptedValue, EncryptionContext},
     tx::{Db, Query},
 };
 use quorate_domain::{SecretId, Timestamp};
@@ -14,16 +14,16 @@ use sqlx::sqlite::SqliteRow;
 /// What the access to a cluster is sealed for.
 pub const CLUSTER_ACCESS: &str = "access to a cluster";
 
-fn place<'a>(id: &'a SecretId, purpose: &'a str) -> Place<'a> {
-    Place { table: "secrets", row: id.as_str(), purpose }
+fn encryption_context<'a>(id: &'a SecretId, purpose: &'a str) -> EncryptionContext<'a> {
+    EncryptionContext { table: "secrets", row: id.as_str(), purpose }
 }
 
 fn select(id: &SecretId) -> Query {
     sqlx::query("SELECT key_id, sealed FROM secrets WHERE id = ?").bind(id.as_str())
 }
 
-pub(crate) fn sealed(row: &SqliteRow) -> Result<Sealed> {
-    Ok(Sealed { key_id: row.cell("key_id")?, bytes: row.cell("sealed")? })
+pub(crate) fn encrypted_from_row(row: &SqliteRow) -> Result<EncryptedValue> {
+    Ok(EncryptedValue { key_id: row.cell("key_id")?, bytes: row.cell("sealed")? })
 }
 
 impl Store {
@@ -33,7 +33,7 @@ impl Store {
     /// `Unseal` when it was sealed for another purpose or row, or was altered; `KeyWrong`.
     pub async fn secret(&self, id: &SecretId, purpose: &str) -> Result<Option<SecretString>> {
         match self.reader().optional(select(id), "reading a secret").await? {
-            Some(row) => self.unseal(place(id, purpose), &sealed(&row)?).map(Some),
+            Some(row) => self.decrypt(encryption_context(id, purpose), &encrypted_from_row(&row)?).map(Some),
             None => Ok(None),
         }
     }
@@ -46,7 +46,7 @@ impl Tx {
     /// `Unseal`, `KeyWrong`.
     pub async fn secret(&mut self, id: &SecretId, purpose: &str) -> Result<Option<SecretString>> {
         match self.optional(select(id), "reading a secret").await? {
-            Some(row) => self.unseal(place(id, purpose), &sealed(&row)?).map(Some),
+            Some(row) => self.decrypt(encryption_context(id, purpose), &encrypted_from_row(&row)?).map(Some),
             None => Ok(None),
         }
     }
@@ -62,7 +62,7 @@ impl Tx {
         secret: &SecretString,
         now: Timestamp,
     ) -> Result<()> {
-        let sealed = self.seal(place(id, purpose), secret)?;
+        let encrypted = self.encrypt(encryption_context(id, purpose), secret)?;
         let query = sqlx::query(
             "INSERT INTO secrets (id, purpose, key_id, sealed, updated_at) VALUES (?, ?, ?, ?, ?)
              ON CONFLICT (id) DO UPDATE SET purpose = excluded.purpose, key_id = excluded.key_id,
@@ -70,8 +70,8 @@ impl Tx {
         )
         .bind(id.as_str())
         .bind(purpose)
-        .bind(sealed.key_id)
-        .bind(sealed.bytes)
+        .bind(encrypted.key_id)
+        .bind(encrypted.bytes)
         .bind(now.0);
         self.execute(query, "saving a secret").await?;
         Ok(())

@@ -13,7 +13,7 @@ pub struct SessionRow {
     /// The cookie's id. Only its SHA-256 is stored.
     pub id: String,
     /// What lists call it, as long as it lives.
-    pub listed: SessionId,
+    pub public_id: SessionId,
     /// Who is logged in.
     pub user: Option<UserId>,
     /// Whatever the server keeps in it.
@@ -47,12 +47,12 @@ pub struct SessionEntry {
     pub browser: String,
 }
 
-fn entry(row: &SqliteRow) -> Result<SessionEntry> {
+fn entry_from_row(row: &SqliteRow) -> Result<SessionEntry> {
     Ok(SessionEntry {
         id: row.parsed("listed")?,
         user: row.parsed("user")?,
-        created_at: row.at("created_at")?,
-        seen_at: row.at("seen_at")?,
+        created_at: row.timestamp("created_at")?,
+        seen_at: row.timestamp("seen_at")?,
         source: row.cell("source")?,
         browser: row.cell("browser")?,
     })
@@ -75,12 +75,12 @@ impl Store {
         let Some(row) = row else { return Ok(None) };
         Ok(Some(SessionRow {
             id: id.to_owned(),
-            listed: row.parsed("listed")?,
+            public_id: row.parsed("listed")?,
             user: row.parsed_opt("user")?,
             data: row.cell("data")?,
-            created_at: row.at("created_at")?,
-            expires_at: row.at("expires_at")?,
-            seen_at: row.at("seen_at")?,
+            created_at: row.timestamp("created_at")?,
+            expires_at: row.timestamp("expires_at")?,
+            seen_at: row.timestamp("seen_at")?,
             source: row.cell("source")?,
             browser: row.cell("browser")?,
         }))
@@ -90,7 +90,7 @@ impl Store {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn listed_session(&self, id: &SessionId, now: Timestamp) -> Result<Option<Vec<u8>>> {
+    pub async fn session_data_by_public_id(&self, id: &SessionId, now: Timestamp) -> Result<Option<Vec<u8>>> {
         let query = sqlx::query("SELECT data FROM sessions WHERE listed = ? AND expires_at > ?");
         let row = self.reader().optional(query.bind(id.as_str()).bind(now.0), "reading a session").await?;
         row.map(|row| row.cell("data")).transpose()
@@ -107,7 +107,7 @@ impl Store {
         );
         let query = query.bind(user.map(|id| id.as_str().to_owned())).bind(now.0);
         let rows = self.reader().all(query, "reading sessions").await?;
-        rows.iter().map(entry).collect()
+        rows.iter().map(entry_from_row).collect()
     }
 }
 
@@ -122,7 +122,7 @@ impl Tx {
              VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
         )
         .bind(id_hash(&session.id))
-        .bind(session.listed.as_str())
+        .bind(session.public_id.as_str())
         .bind(session.user.as_ref().map(UserId::as_str))
         .bind(session.data.as_slice())
         .bind(session.created_at.0)
@@ -154,14 +154,14 @@ impl Tx {
     ///
     /// # Errors
     /// `Conflict` for an id that is there.
-    pub async fn renew_session(&mut self, before: &str, session: &SessionRow) -> Result<bool> {
+    pub async fn renew_session(&mut self, old_id: &str, session: &SessionRow) -> Result<bool> {
         let query =
             sqlx::query("UPDATE sessions SET id_hash = ?, data = ?, expires_at = ?, seen_at = ? WHERE id_hash = ?")
                 .bind(id_hash(&session.id))
                 .bind(session.data.as_slice())
                 .bind(session.expires_at.0)
                 .bind(session.seen_at.0)
-                .bind(id_hash(before));
+                .bind(id_hash(old_id));
         Ok(self.execute(query, "renewing a session").await? > 0)
     }
 
@@ -178,7 +178,7 @@ impl Tx {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn delete_listed_session(&mut self, user: &UserId, id: &SessionId) -> Result<bool> {
+    pub async fn delete_session_by_public_id(&mut self, user: &UserId, id: &SessionId) -> Result<bool> {
         let query = sqlx::query("DELETE FROM sessions WHERE user = ? AND listed = ?");
         Ok(self.execute(query.bind(user.as_str()).bind(id.as_str()), "ending a session").await? > 0)
     }
@@ -187,9 +187,9 @@ impl Tx {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn delete_other_sessions(&mut self, user: &UserId, kept: Option<&SessionId>) -> Result<u64> {
+    pub async fn delete_other_sessions(&mut self, user: &UserId, current: Option<&SessionId>) -> Result<u64> {
         let query = sqlx::query("DELETE FROM sessions WHERE user = ?1 AND (?2 IS NULL OR listed <> ?2)");
-        let query = query.bind(user.as_str()).bind(kept.map(|id| id.as_str().to_owned()));
+        let query = query.bind(user.as_str()).bind(current.map(|id| id.as_str().to_owned()));
         self.execute(query, "ending sessions").await
     }
 

@@ -4,8 +4,8 @@
 use crate::{
     Result, Store, Tx,
     cells::{self, Cells},
-    seal::Place,
-    secrets::sealed,
+    encryption::EncryptionContext,
+    secrets::encrypted_from_row,
     tx::{Db, Query},
 };
 use secrecy::SecretString;
@@ -16,15 +16,15 @@ const READING: &str = "reading a setting";
 /// What every sealed setting is sealed for.
 pub(crate) const PURPOSE: &str = "setting";
 
-fn place(name: &str) -> Place<'_> {
-    Place { table: "sealed_settings", row: name, purpose: PURPOSE }
+fn encryption_context(name: &str) -> EncryptionContext<'_> {
+    EncryptionContext { table: "sealed_settings", row: name, purpose: PURPOSE }
 }
 
-fn select_sealed(name: &str) -> Query {
+fn select_encrypted(name: &str) -> Query {
     sqlx::query("SELECT key_id, sealed FROM sealed_settings WHERE name = ?").bind(name)
 }
 
-async fn plain<T: DeserializeOwned>(db: &mut impl Db, name: &str) -> Result<Option<T>> {
+async fn fetch_plain<T: DeserializeOwned>(db: &mut impl Db, name: &str) -> Result<Option<T>> {
     let row = db.optional(sqlx::query("SELECT value FROM settings WHERE name = ?").bind(name), READING).await?;
     row.map(|row| row.json("value")).transpose()
 }
@@ -35,16 +35,16 @@ impl Store {
     /// # Errors
     /// `Corrupt` when it has another shape.
     pub async fn setting<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
-        plain(&mut self.reader(), name).await
+        fetch_plain(&mut self.reader(), name).await
     }
 
     /// A sealed setting; none when it was never set.
     ///
     /// # Errors
     /// `Unseal`, `KeyWrong`.
-    pub async fn sealed_setting(&self, name: &str) -> Result<Option<SecretString>> {
-        match self.reader().optional(select_sealed(name), READING).await? {
-            Some(row) => self.unseal(place(name), &sealed(&row)?).map(Some),
+    pub async fn encrypted_setting(&self, name: &str) -> Result<Option<SecretString>> {
+        match self.reader().optional(select_encrypted(name), READING).await? {
+            Some(row) => self.decrypt(encryption_context(name), &encrypted_from_row(&row)?).map(Some),
             None => Ok(None),
         }
     }
@@ -56,7 +56,7 @@ impl Tx {
     /// # Errors
     /// `Corrupt` when it has another shape.
     pub async fn setting<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>> {
-        plain(self, name).await
+        fetch_plain(self, name).await
     }
 
     /// Sets a setting. Never a secret.
@@ -76,19 +76,20 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn delete_setting(&mut self, name: &str) -> Result<bool> {
-        const DOING: &str = "deleting a setting";
-        let plain = self.execute(sqlx::query("DELETE FROM settings WHERE name = ?").bind(name), DOING).await?;
-        let sealed = self.execute(sqlx::query("DELETE FROM sealed_settings WHERE name = ?").bind(name), DOING).await?;
-        Ok(plain + sealed > 0)
+        const ACTION: &str = "deleting a setting";
+        let plain = self.execute(sqlx::query("DELETE FROM settings WHERE name = ?").bind(name), ACTION).await?;
+        let encrypted =
+            self.execute(sqlx::query("DELETE FROM sealed_settings WHERE name = ?").bind(name), ACTION).await?;
+        Ok(plain + encrypted > 0)
     }
 
     /// A sealed setting as this change sees it: look before setting, and two processes that start at once agree.
     ///
     /// # Errors
     /// `Unseal`, `KeyWrong`.
-    pub async fn sealed_setting(&mut self, name: &str) -> Result<Option<SecretString>> {
-        match self.optional(select_sealed(name), READING).await? {
-            Some(row) => self.unseal(place(name), &sealed(&row)?).map(Some),
+    pub async fn encrypted_setting(&mut self, name: &str) -> Result<Option<SecretString>> {
+        match self.optional(select_encrypted(name), READING).await? {
+            Some(row) => self.decrypt(encryption_context(name), &encrypted_from_row(&row)?).map(Some),
             None => Ok(None),
         }
     }
@@ -97,15 +98,15 @@ impl Tx {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn set_sealed_setting(&mut self, name: &str, secret: &SecretString) -> Result<()> {
-        let sealed = self.seal(place(name), secret)?;
+    pub async fn set_encrypted_setting(&mut self, name: &str, secret: &SecretString) -> Result<()> {
+        let encrypted = self.encrypt(encryption_context(name), secret)?;
         let query = sqlx::query(
             "INSERT INTO sealed_settings (name, key_id, sealed) VALUES (?, ?, ?)
              ON CONFLICT (name) DO UPDATE SET key_id = excluded.key_id, sealed = excluded.sealed",
         )
         .bind(name)
-        .bind(sealed.key_id)
-        .bind(sealed.bytes);
+        .bind(encrypted.key_id)
+        .bind(encrypted.bytes);
         self.execute(query, "saving a setting").await?;
         Ok(())
     }

@@ -23,21 +23,21 @@ macro_rules! select {
     };
 }
 
-fn schedule(row: &SqliteRow) -> Result<Schedule> {
+fn schedule_from_row(row: &SqliteRow) -> Result<Schedule> {
     Ok(Schedule {
         id: row.parsed("id")?,
         cluster: row.parsed("cluster")?,
-        given: row.json("given")?,
-        at: row.at("at")?,
-        next_at: row.at_opt("next_at")?,
-        last_at: row.at_opt("last_at")?,
-        next_drill_at: row.at_opt("next_drill_at")?,
-        drills_off: row.cell("drills_off")?,
+        settings: row.json("given")?,
+        at: row.timestamp("at")?,
+        next_at: row.timestamp_opt("next_at")?,
+        last_at: row.timestamp_opt("last_at")?,
+        next_drill_at: row.timestamp_opt("next_drill_at")?,
+        drills_disabled: row.cell("drills_off")?,
     })
 }
 
-async fn many(db: &mut impl Db, query: Query) -> Result<Vec<Schedule>> {
-    db.all(query, READING).await?.iter().map(schedule).collect()
+async fn fetch_all(db: &mut impl Db, query: Query) -> Result<Vec<Schedule>> {
+    db.all(query, READING).await?.iter().map(schedule_from_row).collect()
 }
 
 impl Store {
@@ -46,7 +46,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn schedules(&self) -> Result<Vec<Schedule>> {
-        many(&mut self.reader(), select!("ORDER BY at, rowid")).await
+        fetch_all(&mut self.reader(), select!("ORDER BY at, rowid")).await
     }
 
     /// Those of a cluster, oldest first.
@@ -54,7 +54,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn schedules_of(&self, cluster: &ClusterId) -> Result<Vec<Schedule>> {
-        many(&mut self.reader(), select!("WHERE cluster = ? ORDER BY at, rowid").bind(cluster.as_str())).await
+        fetch_all(&mut self.reader(), select!("WHERE cluster = ? ORDER BY at, rowid").bind(cluster.as_str())).await
     }
 
     /// The schedule of this id.
@@ -63,7 +63,7 @@ impl Store {
     /// The database failed.
     pub async fn schedule(&self, id: &ScheduleId) -> Result<Option<Schedule>> {
         let query = select!("WHERE id = ?").bind(id.as_str());
-        self.reader().optional(query, READING).await?.as_ref().map(schedule).transpose()
+        self.reader().optional(query, READING).await?.as_ref().map(schedule_from_row).transpose()
     }
 }
 
@@ -79,8 +79,8 @@ impl Tx {
         )
         .bind(new.id.as_str())
         .bind(new.cluster.as_str())
-        .bind(new.given.vault.as_str())
-        .bind(cells::json("given", &new.given)?)
+        .bind(new.settings.vault.as_str())
+        .bind(cells::json("given", &new.settings)?)
         .bind(new.at.0)
         .bind(new.next_at.map(|at| at.0))
         .bind(new.last_at.map(|at| at.0))
@@ -97,18 +97,18 @@ impl Tx {
         let query = sqlx::query(
             "UPDATE snapshot_schedules SET vault = ?, given = ?, next_at = ?, next_drill_at = ? WHERE id = ?",
         )
-        .bind(new.given.vault.as_str())
-        .bind(cells::json("given", &new.given)?)
+        .bind(new.settings.vault.as_str())
+        .bind(cells::json("given", &new.settings)?)
         .bind(new.next_at.map(|at| at.0))
         .bind(new.next_drill_at.map(|at| at.0));
-        self.change_schedule(query, &new.id).await
+        self.execute_on_schedule(query, &new.id).await
     }
 
     /// It began at `last_at`, and begins next at `next_at`; only where it was still to begin at `due`, so that one run is one.
     ///
     /// # Errors
     /// `NotFound` when somebody else began it, or changed it, meanwhile.
-    pub async fn begin_schedule(
+    pub async fn start_scheduled_run(
         &mut self,
         id: &ScheduleId,
         due: Timestamp,
@@ -120,7 +120,7 @@ impl Tx {
                 .bind(due.0)
                 .bind(last_at.0)
                 .bind(next_at.map(|at| at.0));
-        self.change_schedule(query, id).await
+        self.execute_on_schedule(query, id).await
     }
 
     /// When its next drill begins; none: no drills.
@@ -129,7 +129,7 @@ impl Tx {
     /// `NotFound`.
     pub async fn set_next_drill(&mut self, id: &ScheduleId, next_at: Option<Timestamp>) -> Result<()> {
         let query = sqlx::query("UPDATE snapshot_schedules SET next_drill_at = ? WHERE id = ?");
-        self.change_schedule(query.bind(next_at.map(|at| at.0)), id).await
+        self.execute_on_schedule(query.bind(next_at.map(|at| at.0)), id).await
     }
 
     /// Drops a schedule; its snapshots stay.
@@ -137,12 +137,12 @@ impl Tx {
     /// # Errors
     /// `NotFound`.
     pub async fn delete_schedule(&mut self, id: &ScheduleId) -> Result<()> {
-        self.change_schedule(sqlx::query("DELETE FROM snapshot_schedules WHERE id = ?"), id).await
+        self.execute_on_schedule(sqlx::query("DELETE FROM snapshot_schedules WHERE id = ?"), id).await
     }
 
     /// Binds the id last.
-    async fn change_schedule(&mut self, query: Query, id: &ScheduleId) -> Result<()> {
+    async fn execute_on_schedule(&mut self, query: Query, id: &ScheduleId) -> Result<()> {
         let query = query.bind(id.as_str());
-        self.change(query, "changing a schedule", || StoreError::not_found("schedule", id)).await
+        self.execute_one(query, "changing a schedule", || StoreError::not_found("schedule", id)).await
     }
 }

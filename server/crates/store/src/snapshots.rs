@@ -8,10 +8,10 @@ use crate::{
     tx::{Db, Query},
 };
 use quorate_domain::{
-    ClusterId, Seen,
+    ClusterId, ClusterVisibility,
     ids::{OperationId, ScheduleId, SnapshotId, VaultId},
-    snapshots::{Content, Snapshot, SnapshotCursor, SnapshotState},
-    wide::Wide,
+    json_u64::JsonU64,
+    snapshots::{ContentSummary, Snapshot, SnapshotCursor, SnapshotState},
 };
 use sqlx::sqlite::SqliteRow;
 
@@ -27,7 +27,7 @@ pub struct SnapshotFilter {
     /// From here on, in the order of the list.
     pub after: Option<SnapshotCursor>,
     /// Of these clusters, also when they are gone, and of none.
-    pub seen: Seen,
+    pub visibility: ClusterVisibility,
 }
 
 const READING: &str = "reading snapshots";
@@ -46,8 +46,8 @@ macro_rules! select {
     };
 }
 
-fn snapshot(row: &SqliteRow) -> Result<Snapshot> {
-    let wide = |number: i64| Wide(u64::try_from(number).unwrap_or_default());
+fn snapshot_from_row(row: &SqliteRow) -> Result<Snapshot> {
+    let unsigned = |number: i64| JsonU64(u64::try_from(number).unwrap_or_default());
     let state: String = row.cell("state")?;
     let content: Option<String> = row.cell("content")?;
     let alarms: Option<String> = row.cell("alarms")?;
@@ -58,47 +58,47 @@ fn snapshot(row: &SqliteRow) -> Result<Snapshot> {
         roles_of: row.parsed_opt("roles_of")?,
         cluster_name: row.cell("cluster_name")?,
         name: row.cell("name")?,
-        state: SnapshotState::parse(&state).ok_or_else(|| StoreError::Corrupt { what: format!("state: {state}") })?,
-        at: row.at("at")?,
+        state: SnapshotState::parse(&state).ok_or_else(|| StoreError::Corrupt { detail: format!("state: {state}") })?,
+        at: row.timestamp("at")?,
         actor: row.cell("actor")?,
         origin: row.json("origin")?,
         member: row.cell("member")?,
         etcd_cluster: row.cell("etcd_cluster")?,
         version: row.parsed_opt("version")?,
-        revision: row.cell::<Option<i64>>("revision")?.map(wide),
-        bytes: wide(row.cell("bytes")?),
-        expected: wide(row.cell("expected")?),
+        revision: row.cell::<Option<i64>>("revision")?.map(unsigned),
+        bytes: unsigned(row.cell("bytes")?),
+        expected: unsigned(row.cell("expected")?),
         sha256: row.cell("sha256")?,
-        sealed_by_etcd: row.cell("sealed_by_etcd")?,
+        etcd_checksum_valid: row.cell("sealed_by_etcd")?,
         alarms: alarms.map(|text| cells::from_json("alarms", &text)).transpose()?,
         omits_v2_data: row.cell("omits_v2_data")?,
         content: content.map(|text| cells::from_json("content", &text)).transpose()?,
         encrypted: row.cell("encrypted")?,
         locked: row.cell("locked")?,
-        refused: row.cell("refused")?,
+        rejected_by_etcd: row.cell("refused")?,
         protected: row.cell("protected")?,
         problem: row.cell("problem")?,
     })
 }
 
-fn alarms(snapshot: &Snapshot) -> Option<String> {
+fn alarms_json(snapshot: &Snapshot) -> Option<String> {
     snapshot.alarms.clone().map(|names| serde_json::Value::from(names).to_string())
 }
 
-fn number(wide: Wide) -> i64 {
-    i64::try_from(wide.0).unwrap_or(i64::MAX)
+fn to_i64(value: JsonU64) -> i64 {
+    i64::try_from(value.0).unwrap_or(i64::MAX)
 }
 
-async fn one(db: &mut impl Db, query: Query) -> Result<Option<Snapshot>> {
-    db.optional(query, READING).await?.as_ref().map(snapshot).transpose()
+async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<Snapshot>> {
+    db.optional(query, READING).await?.as_ref().map(snapshot_from_row).transpose()
 }
 
-async fn many(db: &mut impl Db, query: Query) -> Result<Vec<Snapshot>> {
-    db.all(query, READING).await?.iter().map(snapshot).collect()
+async fn fetch_all(db: &mut impl Db, query: Query) -> Result<Vec<Snapshot>> {
+    db.all(query, READING).await?.iter().map(snapshot_from_row).collect()
 }
 
 /// The newest snapshot of each cluster that is under management, uploads aside; `good`: among the good ones that etcd did not refuse.
-pub(crate) async fn newest_of_all(db: &mut impl Db, good: bool) -> Result<Vec<Snapshot>> {
+pub(crate) async fn newest_per_cluster(db: &mut impl Db, good_only: bool) -> Result<Vec<Snapshot>> {
     let query = select!(
         "WHERE rowid IN (SELECT (
              SELECT s.rowid FROM snapshots s
@@ -107,7 +107,7 @@ pub(crate) async fn newest_of_all(db: &mut impl Db, good: bool) -> Result<Vec<Sn
              ORDER BY s.at DESC, s.rowid DESC LIMIT 1
          ) FROM clusters)"
     );
-    many(db, query.bind(good)).await
+    fetch_all(db, query.bind(good_only)).await
 }
 
 impl Store {
@@ -128,8 +128,8 @@ impl Store {
         .bind(filter.after.as_ref().map(|after| after.at.0))
         .bind(filter.after.as_ref().map(|after| after.id.as_str().to_owned()))
         .bind(limit);
-        let query = cells::bind_seen(query, &filter.seen)?;
-        many(&mut self.reader(), query).await
+        let query = cells::bind_visibility(query, &filter.visibility)?;
+        fetch_all(&mut self.reader(), query).await
     }
 
     /// The snapshot of this id.
@@ -137,7 +137,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn snapshot(&self, id: &SnapshotId) -> Result<Option<Snapshot>> {
-        one(&mut self.reader(), select!("WHERE id = ?").bind(id.as_str())).await
+        fetch_optional(&mut self.reader(), select!("WHERE id = ?").bind(id.as_str())).await
     }
 
     /// The snapshot that has, or had, this name in a vault.
@@ -146,15 +146,15 @@ impl Store {
     /// The database failed.
     pub async fn snapshot_named(&self, vault: &VaultId, name: &str) -> Result<Option<Snapshot>> {
         let query = select!("WHERE vault = ? AND name = ?").bind(vault.as_str()).bind(name.to_owned());
-        one(&mut self.reader(), query).await
+        fetch_optional(&mut self.reader(), query).await
     }
 
     /// All that are being taken: at boot, those that an ended console left.
     ///
     /// # Errors
     /// The database failed.
-    pub async fn snapshots_taking(&self) -> Result<Vec<Snapshot>> {
-        many(&mut self.reader(), select!("WHERE state = 'taking' ORDER BY at, rowid")).await
+    pub async fn snapshots_in_progress(&self) -> Result<Vec<Snapshot>> {
+        fetch_all(&mut self.reader(), select!("WHERE state = 'taking' ORDER BY at, rowid")).await
     }
 
     /// The newest snapshot of a cluster that a running console took (uploads are none), in this state or in any. A good one that etcd
@@ -168,7 +168,7 @@ impl Store {
                  AND json_extract(origin, '$.from') <> 'upload'
              ORDER BY at DESC, rowid DESC LIMIT 1"
         );
-        one(&mut self.reader(), query.bind(cluster.as_str()).bind(state.map(SnapshotState::as_str))).await
+        fetch_optional(&mut self.reader(), query.bind(cluster.as_str()).bind(state.map(SnapshotState::as_str))).await
     }
 
     /// The good snapshots of a schedule, newest first.
@@ -178,7 +178,7 @@ impl Store {
     pub async fn good_snapshots_of(&self, schedule: &ScheduleId) -> Result<Vec<Snapshot>> {
         let query =
             select!("WHERE state = 'good' AND json_extract(origin, '$.schedule') = ? ORDER BY at DESC, rowid DESC");
-        many(&mut self.reader(), query.bind(schedule.as_str())).await
+        fetch_all(&mut self.reader(), query.bind(schedule.as_str())).await
     }
 
     /// The snapshots of a schedule whose deletion started but did not finish, oldest first.
@@ -187,18 +187,18 @@ impl Store {
     /// The database failed.
     pub async fn unfinished_deletions(&self, schedule: &ScheduleId) -> Result<Vec<Snapshot>> {
         let query = select!("WHERE deleting AND json_extract(origin, '$.schedule') = ? ORDER BY at, rowid");
-        many(&mut self.reader(), query.bind(schedule.as_str())).await
+        fetch_all(&mut self.reader(), query.bind(schedule.as_str())).await
     }
 
     /// Those that nobody has gone through yet and that can be, as far as that is known: newest first.
     ///
     /// # Errors
     /// The database failed.
-    pub async fn snapshots_unread(&self) -> Result<Vec<Snapshot>> {
+    pub async fn unverified_snapshots(&self) -> Result<Vec<Snapshot>> {
         let query = select!("WHERE state = 'good' AND content IS NULL AND NOT refused ORDER BY at DESC, rowid DESC");
-        let mut unread = many(&mut self.reader(), query).await?;
-        unread.retain(|row| !row.locked);
-        Ok(unread)
+        let mut snapshots = fetch_all(&mut self.reader(), query).await?;
+        snapshots.retain(|row| !row.locked);
+        Ok(snapshots)
     }
 
     /// What an operation took of a member, unless it failed; the newest.
@@ -210,7 +210,7 @@ impl Store {
             "WHERE json_extract(origin, '$.operation') = ? AND member = ? AND state <> 'failed'
              ORDER BY at DESC, rowid DESC LIMIT 1"
         );
-        one(&mut self.reader(), query.bind(operation.as_str()).bind(member.to_owned())).await
+        fetch_optional(&mut self.reader(), query.bind(operation.as_str()).bind(member.to_owned())).await
     }
 }
 
@@ -220,7 +220,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn snapshot(&mut self, id: &SnapshotId) -> Result<Option<Snapshot>> {
-        one(self, select!("WHERE id = ?").bind(id.as_str())).await
+        fetch_optional(self, select!("WHERE id = ?").bind(id.as_str())).await
     }
 
     /// Begins a snapshot.
@@ -238,7 +238,7 @@ impl Tx {
         .bind(new.id.as_str())
         .bind(new.vault.as_str())
         .bind(new.cluster.as_ref().map(ClusterId::as_str))
-        .bind(new.whose().map(ClusterId::as_str))
+        .bind(new.owning_cluster().map(ClusterId::as_str))
         .bind(new.cluster_name.clone())
         .bind(new.name.clone())
         .bind(new.state.as_str())
@@ -248,16 +248,16 @@ impl Tx {
         .bind(new.member.clone())
         .bind(new.etcd_cluster.clone())
         .bind(new.version.map(|version| version.to_string()))
-        .bind(new.revision.map(number))
-        .bind(number(new.bytes))
-        .bind(number(new.expected))
+        .bind(new.revision.map(to_i64))
+        .bind(to_i64(new.bytes))
+        .bind(to_i64(new.expected))
         .bind(new.sha256.clone())
-        .bind(new.sealed_by_etcd)
-        .bind(alarms(new))
+        .bind(new.etcd_checksum_valid)
+        .bind(alarms_json(new))
         .bind(new.omits_v2_data)
-        .bind(content(new.content.as_ref())?)
+        .bind(content_json(new.content.as_ref())?)
         .bind(new.encrypted)
-        .bind(new.refused)
+        .bind(new.rejected_by_etcd)
         .bind(new.protected)
         .bind(new.problem.clone());
         self.execute(query, "starting a snapshot").await?;
@@ -268,41 +268,41 @@ impl Tx {
     ///
     /// # Errors
     /// `NotFound` when it is not being taken any more.
-    pub async fn note_snapshot(&mut self, now: &Snapshot) -> Result<()> {
+    pub async fn update_snapshot_progress(&mut self, snapshot: &Snapshot) -> Result<()> {
         let query = sqlx::query(
             "UPDATE snapshots SET member = ?, etcd_cluster = ?, version = ?, bytes = ?, expected = ?
              WHERE id = ? AND state = 'taking'",
         )
-        .bind(now.member.clone())
-        .bind(now.etcd_cluster.clone())
-        .bind(now.version.map(|version| version.to_string()))
-        .bind(number(now.bytes))
-        .bind(number(now.expected))
-        .bind(now.id.as_str());
-        self.change_snapshot(query, &now.id).await
+        .bind(snapshot.member.clone())
+        .bind(snapshot.etcd_cluster.clone())
+        .bind(snapshot.version.map(|version| version.to_string()))
+        .bind(to_i64(snapshot.bytes))
+        .bind(to_i64(snapshot.expected))
+        .bind(snapshot.id.as_str());
+        self.update_snapshot(query, &snapshot.id).await
     }
 
     /// One that was taken is whole: it is good from now on, with what was learnt of it.
     ///
     /// # Errors
     /// `NotFound` when it is not being taken any more.
-    pub async fn end_snapshot(&mut self, good: &Snapshot) -> Result<()> {
+    pub async fn finish_snapshot(&mut self, snapshot: &Snapshot) -> Result<()> {
         let query = sqlx::query(
             "UPDATE snapshots SET state = 'good', version = COALESCE(?, version), revision = ?, bytes = ?, sha256 = ?,
                  sealed_by_etcd = ?, alarms = ?, omits_v2_data = ?, encrypted = ?, problem = ?
              WHERE id = ? AND state = 'taking'",
         )
-        .bind(good.version.map(|version| version.to_string()))
-        .bind(good.revision.map(number))
-        .bind(number(good.bytes))
-        .bind(good.sha256.clone())
-        .bind(good.sealed_by_etcd)
-        .bind(alarms(good))
-        .bind(good.omits_v2_data)
-        .bind(good.encrypted)
-        .bind(good.problem.clone())
-        .bind(good.id.as_str());
-        self.change_snapshot(query, &good.id).await
+        .bind(snapshot.version.map(|version| version.to_string()))
+        .bind(snapshot.revision.map(to_i64))
+        .bind(to_i64(snapshot.bytes))
+        .bind(snapshot.sha256.clone())
+        .bind(snapshot.etcd_checksum_valid)
+        .bind(alarms_json(snapshot))
+        .bind(snapshot.omits_v2_data)
+        .bind(snapshot.encrypted)
+        .bind(snapshot.problem.clone())
+        .bind(snapshot.id.as_str());
+        self.update_snapshot(query, &snapshot.id).await
     }
 
     /// It did not come to its end, or what the vault has of it is not what it was: it is not good any more.
@@ -313,7 +313,7 @@ impl Tx {
         let query = sqlx::query("UPDATE snapshots SET state = 'failed', deleting = 0, problem = ? WHERE id = ?")
             .bind(problem.to_owned())
             .bind(id.as_str());
-        self.change_snapshot(query, id).await
+        self.update_snapshot(query, id).await
     }
 
     /// Marks a snapshot as failed because its file is about to be deleted.
@@ -323,7 +323,7 @@ impl Tx {
     pub async fn start_deleting_snapshot(&mut self, id: &SnapshotId, problem: &str) -> Result<()> {
         self.fail_snapshot(id, problem).await?;
         let query = sqlx::query("UPDATE snapshots SET deleting = 1 WHERE id = ?").bind(id.as_str());
-        self.change_snapshot(query, id).await
+        self.update_snapshot(query, id).await
     }
 
     /// Whether the deletion of a snapshot has started.
@@ -339,22 +339,22 @@ impl Tx {
     ///
     /// # Errors
     /// `NotFound` when it is not a failed one any more.
-    pub async fn revive_snapshot(&mut self, good: &Snapshot) -> Result<()> {
+    pub async fn mark_snapshot_good_again(&mut self, snapshot: &Snapshot) -> Result<()> {
         let query = sqlx::query(
             "UPDATE snapshots SET state = 'good', version = COALESCE(?, version), revision = ?, bytes = ?, expected = ?,
                  sha256 = ?, sealed_by_etcd = ?, alarms = ?, omits_v2_data = ?, refused = 0, deleting = 0, problem = ''
              WHERE id = ? AND state = 'failed'",
         )
-        .bind(good.version.map(|version| version.to_string()))
-        .bind(good.revision.map(number))
-        .bind(number(good.bytes))
-        .bind(number(good.expected))
-        .bind(good.sha256.clone())
-        .bind(good.sealed_by_etcd)
-        .bind(alarms(good))
-        .bind(good.omits_v2_data)
-        .bind(good.id.as_str());
-        self.change_snapshot(query, &good.id).await
+        .bind(snapshot.version.map(|version| version.to_string()))
+        .bind(snapshot.revision.map(to_i64))
+        .bind(to_i64(snapshot.bytes))
+        .bind(to_i64(snapshot.expected))
+        .bind(snapshot.sha256.clone())
+        .bind(snapshot.etcd_checksum_valid)
+        .bind(alarms_json(snapshot))
+        .bind(snapshot.omits_v2_data)
+        .bind(snapshot.id.as_str());
+        self.update_snapshot(query, &snapshot.id).await
     }
 
     /// What is in a good one, once that was gone through, with the revision it shows; or why it could not be.
@@ -364,30 +364,30 @@ impl Tx {
     pub async fn set_snapshot_content(
         &mut self,
         id: &SnapshotId,
-        revision: Option<Wide>,
-        found: Option<&Content>,
+        revision: Option<JsonU64>,
+        content: Option<&ContentSummary>,
         problem: &str,
     ) -> Result<()> {
         let query = sqlx::query(
             "UPDATE snapshots SET revision = COALESCE(?, revision), content = COALESCE(?, content), problem = ?, refused = 0
              WHERE id = ? AND state = 'good'",
         )
-        .bind(revision.map(number))
-        .bind(content(found)?)
+        .bind(revision.map(to_i64))
+        .bind(content_json(content)?)
         .bind(problem.to_owned())
         .bind(id.as_str());
-        self.change_snapshot(query, id).await
+        self.update_snapshot(query, id).await
     }
 
     /// etcd would not restore a good one, or not start with it: it is no way back until it was gone through.
     ///
     /// # Errors
     /// `NotFound` when it is not good any more.
-    pub async fn refuse_snapshot(&mut self, id: &SnapshotId, problem: &str) -> Result<()> {
+    pub async fn mark_snapshot_refused(&mut self, id: &SnapshotId, problem: &str) -> Result<()> {
         let query = sqlx::query("UPDATE snapshots SET refused = 1, problem = ? WHERE id = ? AND state = 'good'")
             .bind(problem.to_owned())
             .bind(id.as_str());
-        self.change_snapshot(query, id).await
+        self.update_snapshot(query, id).await
     }
 
     /// It is of this cluster from now on: one that was uploaded claims none while it comes.
@@ -398,7 +398,7 @@ impl Tx {
         let query = sqlx::query("UPDATE snapshots SET cluster = ?1, of_cluster = ?1 WHERE id = ?2")
             .bind(cluster.as_str())
             .bind(id.as_str());
-        self.change_snapshot(query, id).await
+        self.update_snapshot(query, id).await
     }
 
     /// Retention leaves it alone from now on, or not any more.
@@ -407,7 +407,7 @@ impl Tx {
     /// `NotFound`.
     pub async fn protect_snapshot(&mut self, id: &SnapshotId, protected: bool) -> Result<()> {
         let query = sqlx::query("UPDATE snapshots SET protected = ? WHERE id = ?").bind(protected).bind(id.as_str());
-        self.change_snapshot(query, id).await
+        self.update_snapshot(query, id).await
     }
 
     /// Forgets a snapshot.
@@ -417,18 +417,18 @@ impl Tx {
     pub async fn delete_snapshot(&mut self, id: &SnapshotId) -> Result<()> {
         let row = self.snapshot(id).await?.ok_or_else(|| StoreError::not_found("snapshot", id))?;
         if row.protected || row.state == SnapshotState::Taking {
-            let why = if row.protected { "is protected" } else { "is still in progress" };
-            return Err(StoreError::Conflict { field: "", what: format!("snapshot {} {why}", row.name) });
+            let reason = if row.protected { "is protected" } else { "is still in progress" };
+            return Err(StoreError::Conflict { field: "", message: format!("snapshot {} {reason}", row.name) });
         }
         let query = sqlx::query("DELETE FROM snapshots WHERE id = ?").bind(id.as_str());
-        self.change_snapshot(query, id).await
+        self.update_snapshot(query, id).await
     }
 
-    async fn change_snapshot(&mut self, query: Query, id: &SnapshotId) -> Result<()> {
-        self.change(query, "changing a snapshot", || StoreError::not_found("snapshot", id)).await
+    async fn update_snapshot(&mut self, query: Query, id: &SnapshotId) -> Result<()> {
+        self.execute_one(query, "changing a snapshot", || StoreError::not_found("snapshot", id)).await
     }
 }
 
-fn content(content: Option<&Content>) -> Result<Option<String>> {
+fn content_json(content: Option<&ContentSummary>) -> Result<Option<String>> {
     content.map(|content| cells::json("content", content)).transpose()
 }

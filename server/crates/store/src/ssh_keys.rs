@@ -2,7 +2,7 @@
 //! stays. What an agent offers is not kept: it is asked.
 
 use crate::{Result, Store, StoreError, Tx, cells::Cells, tx::Db};
-use quorate_domain::{HostId, SecretId, SshKeyId, Timestamp, ssh_key::PublicHalf};
+use quorate_domain::{HostId, SecretId, SshKeyId, Timestamp, ssh_key::SshPublicKey};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
@@ -25,7 +25,7 @@ pub struct SshKeyRow {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SshKeyKind {
     /// The console, sealed.
-    Imported(PublicHalf),
+    Imported(SshPublicKey),
     /// The agent at this socket.
     Agent(String),
 }
@@ -41,17 +41,17 @@ macro_rules! select {
     };
 }
 
-fn key(row: &SqliteRow) -> Result<SshKeyRow> {
+fn key_from_row(row: &SqliteRow) -> Result<SshKeyRow> {
     let kind = match row.cell::<Option<String>>("socket")? {
         Some(socket) => SshKeyKind::Agent(socket),
-        None => SshKeyKind::Imported(PublicHalf { line: row.cell("line")?, fingerprint: row.cell("fingerprint")? }),
+        None => SshKeyKind::Imported(SshPublicKey { line: row.cell("line")?, fingerprint: row.cell("fingerprint")? }),
     };
     Ok(SshKeyRow {
         id: row.parsed("id")?,
         name: row.cell("name")?,
         kind,
-        created_at: row.at("created_at")?,
-        own_until: row.at_opt("own_until")?,
+        created_at: row.timestamp("created_at")?,
+        own_until: row.timestamp_opt("own_until")?,
     })
 }
 
@@ -66,7 +66,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn ssh_keys(&self) -> Result<Vec<SshKeyRow>> {
-        self.reader().all(select!("ORDER BY name"), READING).await?.iter().map(key).collect()
+        self.reader().all(select!("ORDER BY name"), READING).await?.iter().map(key_from_row).collect()
     }
 
     /// The key of this id.
@@ -75,7 +75,7 @@ impl Store {
     /// The database failed.
     pub async fn ssh_key(&self, id: &SshKeyId) -> Result<Option<SshKeyRow>> {
         let query = select!("WHERE id = ?").bind(id.as_str());
-        self.reader().optional(query, READING).await?.as_ref().map(key).transpose()
+        self.reader().optional(query, READING).await?.as_ref().map(key_from_row).transpose()
     }
 
     /// The private key that was imported, unsealed; none for an agent.
@@ -97,12 +97,16 @@ impl Tx {
     /// # Errors
     /// `Conflict` at `name`.
     pub async fn insert_ssh_key(&mut self, row: &SshKeyRow, private: Option<(SecretId, &SecretString)>) -> Result<()> {
-        self.part().await?;
-        let result = self.add_ssh_key(row, private).await;
-        self.end_part(result).await
+        self.savepoint().await?;
+        let result = self.insert_ssh_key_inner(row, private).await;
+        self.end_savepoint(result).await
     }
 
-    async fn add_ssh_key(&mut self, row: &SshKeyRow, private: Option<(SecretId, &SecretString)>) -> Result<()> {
+    async fn insert_ssh_key_inner(
+        &mut self,
+        row: &SshKeyRow,
+        private: Option<(SecretId, &SecretString)>,
+    ) -> Result<()> {
         let secret = match private {
             Some((id, value)) => {
                 self.put_secret(&id, &purpose(&row.id), value, row.created_at).await?;
@@ -110,9 +114,11 @@ impl Tx {
             }
             None => None,
         };
-        let (half, socket) = match &row.kind {
-            SshKeyKind::Imported(half) => (half.clone(), None),
-            SshKeyKind::Agent(socket) => (PublicHalf { line: String::new(), fingerprint: String::new() }, Some(socket)),
+        let (public_key, socket) = match &row.kind {
+            SshKeyKind::Imported(public_key) => (public_key.clone(), None),
+            SshKeyKind::Agent(socket) => {
+                (SshPublicKey { line: String::new(), fingerprint: String::new() }, Some(socket))
+            }
         };
         let query = sqlx::query(
             "INSERT INTO ssh_keys (id, name, line, fingerprint, secret, socket, created_at, own_until)
@@ -120,8 +126,8 @@ impl Tx {
         )
         .bind(row.id.as_str())
         .bind(row.name.as_str())
-        .bind(half.line)
-        .bind(half.fingerprint)
+        .bind(public_key.line)
+        .bind(public_key.fingerprint)
         .bind(secret.as_ref().map(SecretId::as_str))
         .bind(socket.map(String::as_str))
         .bind(row.created_at.0)
@@ -137,7 +143,7 @@ impl Tx {
     pub async fn set_host_key(&mut self, host: &HostId, key: Option<&SshKeyId>) -> Result<()> {
         let query = sqlx::query("UPDATE hosts SET login_key = ? WHERE id = ?");
         let query = query.bind(key.map(SshKeyId::as_str)).bind(host.as_str());
-        self.change(query, "changing a host", || StoreError::not_found("host", host)).await
+        self.execute_one(query, "changing a host", || StoreError::not_found("host", host)).await
     }
 
     /// Forgets a key, with what is sealed of it.
@@ -146,26 +152,27 @@ impl Tx {
     /// `NotFound`; `Conflict` while hosts are entered with it, which are named.
     pub async fn delete_ssh_key(&mut self, id: &SshKeyId) -> Result<()> {
         let hosts = self.hosts().await?;
-        let used: Vec<&str> =
+        let used_by: Vec<&str> =
             hosts.iter().filter(|host| host.key.as_ref() == Some(id)).map(|host| host.name.as_str()).collect();
-        if !used.is_empty() {
-            let what = format!("this SSH key is used by {}: select another key for each host first", used.join(", "));
-            return Err(StoreError::Conflict { field: "", what });
+        if !used_by.is_empty() {
+            let message =
+                format!("this SSH key is used by {}: select another key for each host first", used_by.join(", "));
+            return Err(StoreError::Conflict { field: "", message });
         }
-        self.part().await?;
+        self.savepoint().await?;
         let result = async {
             let query =
                 sqlx::query("SELECT secret FROM ssh_keys WHERE id = ? AND secret IS NOT NULL").bind(id.as_str());
             let secret: Option<SecretId> =
                 self.optional(query, READING).await?.map(|row| row.parsed("secret")).transpose()?;
             let query = sqlx::query("DELETE FROM ssh_keys WHERE id = ?").bind(id.as_str());
-            self.change(query, "removing an SSH key", || StoreError::not_found("SSH key", id)).await?;
+            self.execute_one(query, "removing an SSH key", || StoreError::not_found("SSH key", id)).await?;
             if let Some(secret) = secret {
                 self.delete_secret(&secret).await?;
             }
             Ok(())
         }
         .await;
-        self.end_part(result).await
+        self.end_savepoint(result).await
     }
 }

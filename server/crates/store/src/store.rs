@@ -3,9 +3,9 @@
 
 use crate::{
     MasterKey, Result, StoreError, Tx, data_dir,
+    encryption::{Cipher, EncryptedValue, EncryptionContext},
     migrations::MIGRATOR,
     rotate,
-    seal::{Place, Sealed, Sealer},
     tx::{Db, Query},
 };
 use secrecy::SecretString;
@@ -24,14 +24,15 @@ use std::{
 };
 
 /// How long a statement waits for another process that writes.
-const BUSY: Duration = Duration::from_secs(5);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a caller waits for the one writer (or for a reader).
-const ACQUIRE: Duration = Duration::from_secs(10);
-const READERS: u32 = 4;
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_READERS: u32 = 4;
 /// The WAL file shrinks to this after a burst.
 const WAL_BYTES: &str = "33554432";
-pub(crate) const CHECK: Place<'static> = Place { table: "master_key_check", row: "1", purpose: "check" };
-const CHECK_WORDS: &str = "quorate";
+pub(crate) const KEY_CHECK_CONTEXT: EncryptionContext<'static> =
+    EncryptionContext { table: "master_key_check", row: "1", purpose: "check" };
+const KEY_CHECK_PLAINTEXT: &str = "quorate";
 
 /// The open database. Clones share one set of connections.
 #[derive(Clone)]
@@ -39,7 +40,7 @@ pub struct Store(Arc<Inner>);
 
 struct Inner {
     path: PathBuf,
-    sealer: Arc<Sealer>,
+    cipher: Arc<Cipher>,
     readers: SqlitePool,
     writer: SqlitePool,
 }
@@ -64,7 +65,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::open`].
-    pub async fn open_as_it_is(data_dir: &Path, key: MasterKey) -> Result<Self> {
+    pub async fn open_without_migrating(data_dir: &Path, key: MasterKey) -> Result<Self> {
         Self::open_with(data_dir, key, false).await
     }
 
@@ -75,19 +76,19 @@ impl Store {
             .await
             .map_err(|error| StoreError::io("locking", data_dir)(std::io::Error::other(error)))??;
         let path = data_dir::prepare_database(data_dir)?;
-        let writer = one_writer(writing(&path)?);
+        let writer = single_connection_pool(writer_options(&path)?);
         let opened = async {
-            let sealer = the_databases_key(&writer, key).await?;
+            let cipher = resolve_cipher(&writer, key).await?;
             if !migrating {
-                refuse_later(&writer, &path).await?;
-                return Ok(sealer);
+                reject_newer_schema(&writer, &path).await?;
+                return Ok(cipher);
             }
             migrate(&writer, &path).await?;
-            prove_key(&writer, &sealer).await?;
-            Ok(sealer)
+            ensure_key_check(&writer, &cipher).await?;
+            Ok(cipher)
         };
-        let sealer = match opened.await {
-            Ok(sealer) => sealer,
+        let cipher = match opened.await {
+            Ok(cipher) => cipher,
             Err(error) => {
                 writer.close().await;
                 return Err(error);
@@ -96,11 +97,11 @@ impl Store {
         drop(lock);
 
         let readers = SqlitePoolOptions::new()
-            .max_connections(READERS)
-            .acquire_timeout(ACQUIRE)
+            .max_connections(MAX_READERS)
+            .acquire_timeout(ACQUIRE_TIMEOUT)
             .max_lifetime(None)
-            .connect_lazy_with(reading(&path).pragma("query_only", "ON"));
-        Ok(Self(Arc::new(Inner { path, sealer: Arc::new(sealer), readers, writer })))
+            .connect_lazy_with(base_options(&path).pragma("query_only", "ON"));
+        Ok(Self(Arc::new(Inner { path, cipher: Arc::new(cipher), readers, writer })))
     }
 
     /// Begins a change. Waits for its turn: one writer at a time, and never two in one task.
@@ -110,7 +111,7 @@ impl Store {
     pub async fn begin(&self) -> Result<Tx> {
         let conn =
             self.0.writer.acquire().await.map_err(|error| StoreError::driver("beginning a transaction", error))?;
-        Tx::begin(conn, Arc::clone(&self.0.sealer)).await
+        Tx::begin(conn, Arc::clone(&self.0.cipher)).await
     }
 
     /// Whether the database can be written right now, for readiness checks. Writes nothing.
@@ -134,19 +135,19 @@ impl Store {
 
     /// Which master key opened it.
     pub(crate) fn key_id(&self) -> &str {
-        self.0.sealer.key_id()
+        self.0.cipher.key_id()
     }
 
     /// Removes what a rotation of the master key left beside it: whoever opened the database needs the key before no more.
     ///
     /// # Errors
     /// `Io`, `ReadOnly`.
-    pub fn forget_old_key(&self) -> Result<()> {
-        rotate::tidy(self.0.sealer.key_path())
+    pub fn delete_old_key(&self) -> Result<()> {
+        rotate::remove_rotation_files(self.0.cipher.key_path())
     }
 
-    pub(crate) fn unseal(&self, place: Place<'_>, sealed: &Sealed) -> Result<SecretString> {
-        self.0.sealer.unseal(place, sealed)
+    pub(crate) fn decrypt(&self, context: EncryptionContext<'_>, encrypted: &EncryptedValue) -> Result<SecretString> {
+        self.0.cipher.decrypt(context, encrypted)
     }
 
     pub(crate) fn reader(&self) -> Reader<'_> {
@@ -163,44 +164,44 @@ impl Store {
 pub(crate) struct Reader<'a>(&'a Store);
 
 impl Db for Reader<'_> {
-    async fn all(&mut self, query: Query, doing: &'static str) -> Result<Vec<SqliteRow>> {
-        query.fetch_all(&self.0.0.readers).await.map_err(|error| StoreError::driver(doing, error))
+    async fn all(&mut self, query: Query, action: &'static str) -> Result<Vec<SqliteRow>> {
+        query.fetch_all(&self.0.0.readers).await.map_err(|error| StoreError::driver(action, error))
     }
 
-    async fn optional(&mut self, query: Query, doing: &'static str) -> Result<Option<SqliteRow>> {
-        query.fetch_optional(&self.0.0.readers).await.map_err(|error| StoreError::driver(doing, error))
+    async fn optional(&mut self, query: Query, action: &'static str) -> Result<Option<SqliteRow>> {
+        query.fetch_optional(&self.0.0.readers).await.map_err(|error| StoreError::driver(action, error))
     }
 }
 
 /// What every connection has. Nothing in it writes: a reader that opens while a change is being made would wait for it.
-pub(crate) fn reading(path: &Path) -> SqliteConnectOptions {
+pub(crate) fn base_options(path: &Path) -> SqliteConnectOptions {
     SqliteConnectOptions::new()
         .filename(path)
         .synchronous(SqliteSynchronous::Normal)
         .foreign_keys(true)
-        .busy_timeout(BUSY)
+        .busy_timeout(BUSY_TIMEOUT)
         .disable_statement_logging()
 }
 
-fn writing(path: &Path) -> Result<SqliteConnectOptions> {
-    let options = reading(path).journal_mode(SqliteJournalMode::Wal).pragma("journal_size_limit", WAL_BYTES);
+fn writer_options(path: &Path) -> Result<SqliteConnectOptions> {
+    let options = base_options(path).journal_mode(SqliteJournalMode::Wal).pragma("journal_size_limit", WAL_BYTES);
     // Only an empty file can be told to give space back; telling another one again is a write.
     let empty = std::fs::metadata(path).map_err(StoreError::io("reading", path))?.len() == 0;
     Ok(if empty { options.auto_vacuum(SqliteAutoVacuum::Incremental) } else { options })
 }
 
-pub(crate) fn one_writer(options: SqliteConnectOptions) -> SqlitePool {
+pub(crate) fn single_connection_pool(options: SqliteConnectOptions) -> SqlitePool {
     SqlitePoolOptions::new()
         .max_connections(1)
-        .acquire_timeout(ACQUIRE)
+        .acquire_timeout(ACQUIRE_TIMEOUT)
         .idle_timeout(None)
         .max_lifetime(None)
         // A transaction that was dropped, or that SQLite has ended by itself, must not leak into the next one.
-        .after_release(|conn, _| Box::pin(async move { Ok(rolled_back(conn).await) }))
+        .after_release(|conn, _| Box::pin(async move { Ok(try_roll_back(conn).await) }))
         .connect_lazy_with(options)
 }
 
-async fn rolled_back(conn: &mut SqliteConnection) -> bool {
+async fn try_roll_back(conn: &mut SqliteConnection) -> bool {
     match conn.execute("ROLLBACK").await {
         Ok(_) => true,
         // "No transaction is active" is a plain SQLITE_ERROR; any other fault makes the connection worthless.
@@ -210,75 +211,80 @@ async fn rolled_back(conn: &mut SqliteConnection) -> bool {
 }
 
 async fn migrate(writer: &SqlitePool, path: &Path) -> Result<()> {
-    const DOING: &str = "migrating the database";
+    const ACTION: &str = "migrating the database";
     MIGRATOR.run(writer).await.map_err(|error| match error {
         MigrateError::VersionMissing(_) | MigrateError::VersionMismatch(_) => {
             StoreError::NewerSchema { path: path.to_owned() }
         }
-        MigrateError::Execute(source) | MigrateError::ExecuteMigration(source, _) => StoreError::driver(DOING, source),
-        other => StoreError::driver(DOING, sqlx::Error::Migrate(Box::new(other))),
+        MigrateError::Execute(source) | MigrateError::ExecuteMigration(source, _) => StoreError::driver(ACTION, source),
+        other => StoreError::driver(ACTION, sqlx::Error::Migrate(Box::new(other))),
     })
 }
 
 /// The newest migration of a database; none where there is none yet.
-pub(crate) async fn schema(of: &SqlitePool) -> Result<Option<i64>> {
-    let failed = |error| StoreError::driver("reading the database's schema", error);
-    let row = sqlx::query("SELECT MAX(version) FROM _sqlx_migrations").fetch_one(of).await.map_err(failed)?;
-    row.try_get(0).map_err(failed)
+pub(crate) async fn schema_version(pool: &SqlitePool) -> Result<Option<i64>> {
+    let to_error = |error| StoreError::driver("reading the database's schema", error);
+    let row = sqlx::query("SELECT MAX(version) FROM _sqlx_migrations").fetch_one(pool).await.map_err(to_error)?;
+    row.try_get(0).map_err(to_error)
 }
 
 /// Whether a later release made a schema.
-pub(crate) fn is_later(schema: Option<i64>) -> bool {
+pub(crate) fn is_newer_schema(schema: Option<i64>) -> bool {
     schema > MIGRATOR.iter().map(|migration| migration.version).max()
 }
 
-async fn refuse_later(writer: &SqlitePool, path: &Path) -> Result<()> {
-    if is_later(schema(writer).await?) { Err(StoreError::NewerSchema { path: path.to_owned() }) } else { Ok(()) }
+async fn reject_newer_schema(writer: &SqlitePool, path: &Path) -> Result<()> {
+    if is_newer_schema(schema_version(writer).await?) {
+        Err(StoreError::NewerSchema { path: path.to_owned() })
+    } else {
+        Ok(())
+    }
 }
 
 /// The key that opens this database: `key`, or the one that a rotation wrote beside it and could not put in its place any more.
 /// An old database is not migrated with a wrong key: nothing may be written then.
-async fn the_databases_key(writer: &SqlitePool, key: MasterKey) -> Result<Sealer> {
-    let known = sqlx::query("SELECT 1 FROM sqlite_schema WHERE name = 'master_key_check'")
+async fn resolve_cipher(writer: &SqlitePool, key: MasterKey) -> Result<Cipher> {
+    let check_table = sqlx::query("SELECT 1 FROM sqlite_schema WHERE name = 'master_key_check'")
         .fetch_optional(writer)
         .await
         .map_err(|error| StoreError::driver("reading the database", error))?;
-    let sealer = Sealer::new(&key);
-    if known.is_none() || opens(writer, &sealer).await?.unwrap_or(true) {
-        return Ok(sealer);
+    let cipher = Cipher::new(&key);
+    if check_table.is_none() || key_matches(writer, &cipher).await?.unwrap_or(true) {
+        return Ok(cipher);
     }
     let path = key.path();
-    if let Some(next) = MasterKey::existing(&rotate::next(path))? {
-        let next = Sealer::new(&next.at(path));
-        if opens(writer, &next).await?.unwrap_or(false) {
-            rotate::put_in_place(path)?;
-            return Ok(next);
+    if let Some(new_key) = MasterKey::read_if_exists(&rotate::new_key_path(path))? {
+        let new_key = Cipher::new(&new_key.with_path(path));
+        if key_matches(writer, &new_key).await?.unwrap_or(false) {
+            rotate::install_new_key(path)?;
+            return Ok(new_key);
         }
     }
     Err(StoreError::KeyWrong { path: path.to_owned() })
 }
 
 /// Whether the key opens the check; none when there is no check yet.
-async fn opens(writer: &SqlitePool, sealer: &Sealer) -> Result<Option<bool>> {
-    const DOING: &str = "checking the master key";
+async fn key_matches(writer: &SqlitePool, cipher: &Cipher) -> Result<Option<bool>> {
+    const ACTION: &str = "checking the master key";
     let row = sqlx::query("SELECT key_id, sealed FROM master_key_check WHERE id = 1")
         .fetch_optional(writer)
         .await
-        .map_err(|error| StoreError::driver(DOING, error))?;
+        .map_err(|error| StoreError::driver(ACTION, error))?;
     let Some(row) = row else { return Ok(None) };
-    let cell = |error| StoreError::driver(DOING, error);
-    let sealed = Sealed { key_id: row.try_get(0).map_err(cell)?, bytes: row.try_get(1).map_err(cell)? };
-    Ok(Some(sealer.unseal(CHECK, &sealed).is_ok()))
+    let to_error = |error| StoreError::driver(ACTION, error);
+    let encrypted =
+        EncryptedValue { key_id: row.try_get(0).map_err(to_error)?, bytes: row.try_get(1).map_err(to_error)? };
+    Ok(Some(cipher.decrypt(KEY_CHECK_CONTEXT, &encrypted).is_ok()))
 }
 
-async fn prove_key(writer: &SqlitePool, sealer: &Sealer) -> Result<()> {
-    if opens(writer, sealer).await?.is_some() {
+async fn ensure_key_check(writer: &SqlitePool, cipher: &Cipher) -> Result<()> {
+    if key_matches(writer, cipher).await?.is_some() {
         return Ok(());
     }
-    let sealed = sealer.seal(CHECK, &SecretString::from(CHECK_WORDS))?;
+    let encrypted = cipher.encrypt(KEY_CHECK_CONTEXT, &SecretString::from(KEY_CHECK_PLAINTEXT))?;
     sqlx::query("INSERT INTO master_key_check (id, key_id, sealed) VALUES (1, ?, ?)")
-        .bind(sealed.key_id)
-        .bind(sealed.bytes)
+        .bind(encrypted.key_id)
+        .bind(encrypted.bytes)
         .execute(writer)
         .await
         .map_err(|error| StoreError::driver("saving the master key check value", error))?;

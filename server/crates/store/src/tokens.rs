@@ -31,9 +31,9 @@ pub struct TokenRow {
     /// When it was made.
     pub created_at: Timestamp,
     /// Who made it, as rows of the audit trail name one.
-    pub made_by: String,
+    pub created_by: String,
     /// The person behind it: its owner, or who made it for a program; none where that was the console's own machine.
-    pub person: Option<UserId>,
+    pub responsible_user: Option<UserId>,
     /// When it ends; none for never.
     pub expires_at: Option<Timestamp>,
     /// When it was last used.
@@ -43,7 +43,7 @@ pub struct TokenRow {
     /// When it was revoked; dead since then.
     pub revoked_at: Option<Timestamp>,
     /// The word for the use after its end that was noted last; empty before.
-    pub refused: String,
+    pub last_rejection: String,
 }
 
 impl TokenRow {
@@ -63,7 +63,7 @@ macro_rules! select {
     };
 }
 
-fn token(row: &SqliteRow) -> Result<TokenRow> {
+fn token_from_row(row: &SqliteRow) -> Result<TokenRow> {
     Ok(TokenRow {
         id: row.parsed("id")?,
         name: row.cell("name")?,
@@ -73,14 +73,14 @@ fn token(row: &SqliteRow) -> Result<TokenRow> {
         destructive: row.cell("destructive")?,
         cli: row.cell("cli")?,
         hash: row.cell("hash")?,
-        created_at: row.at("created_at")?,
-        made_by: row.cell("made_by")?,
-        person: row.parsed_opt("person")?,
-        expires_at: row.at_opt("expires_at")?,
-        last_used: row.at_opt("last_used")?,
+        created_at: row.timestamp("created_at")?,
+        created_by: row.cell("made_by")?,
+        responsible_user: row.parsed_opt("person")?,
+        expires_at: row.timestamp_opt("expires_at")?,
+        last_used: row.timestamp_opt("last_used")?,
         last_source: row.cell("last_source")?,
-        revoked_at: row.at_opt("revoked_at")?,
-        refused: row.cell("refused")?,
+        revoked_at: row.timestamp_opt("revoked_at")?,
+        last_rejection: row.cell("refused")?,
     })
 }
 
@@ -91,7 +91,7 @@ impl Store {
     /// The database failed.
     pub async fn tokens(&self) -> Result<Vec<TokenRow>> {
         let rows = self.reader().all(select!("ORDER BY created_at, id"), "reading tokens").await?;
-        rows.iter().map(token).collect()
+        rows.iter().map(token_from_row).collect()
     }
 
     /// How many tokens each user has that are neither revoked nor over at `now`; of users who have any.
@@ -104,7 +104,7 @@ impl Store {
              WHERE revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?) GROUP BY owner",
         );
         let rows = self.reader().all(query.bind(now.0), "counting tokens").await?;
-        rows.iter().map(|row| Ok((row.parsed("owner")?, row.count("count")?))).collect()
+        rows.iter().map(|row| Ok((row.parsed("owner")?, row.unsigned("count")?))).collect()
     }
 
     /// The token of this id, revoked or not.
@@ -113,7 +113,7 @@ impl Store {
     /// The database failed.
     pub async fn token(&self, id: &TokenId) -> Result<Option<TokenRow>> {
         let row = self.reader().optional(select!("WHERE id = ?").bind(id.as_str()), "reading a token").await?;
-        row.as_ref().map(token).transpose()
+        row.as_ref().map(token_from_row).transpose()
     }
 
     /// The token of this hash, revoked or not.
@@ -122,7 +122,7 @@ impl Store {
     /// The database failed.
     pub async fn token_by_hash(&self, hash: &str) -> Result<Option<TokenRow>> {
         let row = self.reader().optional(select!("WHERE hash = ?").bind(hash), "reading a token").await?;
-        row.as_ref().map(token).transpose()
+        row.as_ref().map(token_from_row).transpose()
     }
 }
 
@@ -146,13 +146,13 @@ impl Tx {
         .bind(token.cli)
         .bind(token.hash.as_str())
         .bind(token.created_at.0)
-        .bind(token.made_by.as_str())
-        .bind(token.person.as_ref().map(UserId::as_str))
+        .bind(token.created_by.as_str())
+        .bind(token.responsible_user.as_ref().map(UserId::as_str))
         .bind(token.expires_at.map(|at| at.0))
         .bind(token.last_used.map(|at| at.0))
         .bind(token.last_source.as_str())
         .bind(token.revoked_at.map(|at| at.0))
-        .bind(token.refused.as_str());
+        .bind(token.last_rejection.as_str());
         self.execute(query, "saving a token").await?;
         Ok(())
     }
@@ -164,7 +164,7 @@ impl Tx {
     pub async fn revoke_token(&mut self, id: &TokenId, now: Timestamp) -> Result<()> {
         let query = sqlx::query("UPDATE tokens SET revoked_at = coalesce(revoked_at, ?) WHERE id = ?");
         let query = query.bind(now.0).bind(id.as_str());
-        self.change(query, "revoking a token", || StoreError::not_found("token", id)).await
+        self.execute_one(query, "revoking a token", || StoreError::not_found("token", id)).await
     }
 
     /// Notes that a token was used, and from where; uses after its end count anew from now on.
@@ -174,15 +174,15 @@ impl Tx {
     pub async fn set_token_used(&mut self, id: &TokenId, source: &str, now: Timestamp) -> Result<()> {
         let query = sqlx::query("UPDATE tokens SET last_used = ?, last_source = ?, refused = '' WHERE id = ?");
         let query = query.bind(now.0).bind(source).bind(id.as_str());
-        self.change(query, "recording token use", || StoreError::not_found("token", id)).await
+        self.execute_one(query, "recording token use", || StoreError::not_found("token", id)).await
     }
 
     /// Notes that a token was used after its end, which `why` is the word for; answers whether that was not noted yet.
     ///
     /// # Errors
     /// The database failed.
-    pub async fn set_token_refused(&mut self, id: &TokenId, why: &str) -> Result<bool> {
+    pub async fn set_token_refused(&mut self, id: &TokenId, reason: &str) -> Result<bool> {
         let query = sqlx::query("UPDATE tokens SET refused = ?1 WHERE id = ?2 AND refused <> ?1");
-        Ok(self.execute(query.bind(why).bind(id.as_str()), "recording token use").await? > 0)
+        Ok(self.execute(query.bind(reason).bind(id.as_str()), "recording token use").await? > 0)
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::{
     Result, StoreError,
-    seal::{Place, Sealed, Sealer},
+    encryption::{Cipher, EncryptedValue, EncryptionContext},
 };
 use secrecy::SecretString;
 use sqlx::{
@@ -18,9 +18,12 @@ pub(crate) type Query = sqlx::query::Query<'static, Sqlite, SqliteArguments>;
 
 /// What can be read from: a reader of the store, or a transaction, which sees its own changes.
 pub(crate) trait Db {
-    fn all(&mut self, query: Query, doing: &'static str) -> impl Future<Output = Result<Vec<SqliteRow>>> + Send;
-    fn optional(&mut self, query: Query, doing: &'static str)
-    -> impl Future<Output = Result<Option<SqliteRow>>> + Send;
+    fn all(&mut self, query: Query, action: &'static str) -> impl Future<Output = Result<Vec<SqliteRow>>> + Send;
+    fn optional(
+        &mut self,
+        query: Query,
+        action: &'static str,
+    ) -> impl Future<Output = Result<Option<SqliteRow>>> + Send;
 }
 
 /// A change that has not landed yet. Dropping it takes everything back.
@@ -31,15 +34,15 @@ pub(crate) trait Db {
 #[must_use = "dropping a transaction takes its changes back"]
 pub struct Tx {
     conn: PoolConnection<Sqlite>,
-    sealer: Arc<Sealer>,
-    spoiled: bool,
+    cipher: Arc<Cipher>,
+    aborted: bool,
 }
 
 impl Tx {
-    pub(crate) async fn begin(conn: PoolConnection<Sqlite>, sealer: Arc<Sealer>) -> Result<Self> {
-        let mut tx = Self { conn, sealer, spoiled: false };
+    pub(crate) async fn begin(conn: PoolConnection<Sqlite>, cipher: Arc<Cipher>) -> Result<Self> {
+        let mut tx = Self { conn, cipher, aborted: false };
         // sqlx's own transactions lose count when SQLite ends one by itself (a full disk), and the writer with it.
-        tx.raw("BEGIN IMMEDIATE", "beginning a transaction").await?;
+        tx.execute_raw("BEGIN IMMEDIATE", "beginning a transaction").await?;
         Ok(tx)
     }
 
@@ -48,7 +51,7 @@ impl Tx {
     /// # Errors
     /// `Spoiled`, `Busy`, `DiskFull`, `Driver`; nothing was kept then.
     pub async fn commit(mut self) -> Result<()> {
-        self.raw("COMMIT", "committing a transaction").await
+        self.execute_raw("COMMIT", "committing a transaction").await
     }
 
     /// Takes everything back and waits until that is done; dropping does the same later.
@@ -56,90 +59,90 @@ impl Tx {
     /// # Errors
     /// `Driver`; nothing was kept then either.
     pub async fn rollback(mut self) -> Result<()> {
-        if self.spoiled {
+        if self.aborted {
             return Ok(());
         }
-        self.raw("ROLLBACK", "rolling back a transaction").await
+        self.execute_raw("ROLLBACK", "rolling back a transaction").await
     }
 
-    async fn raw(&mut self, sql: &'static str, doing: &'static str) -> Result<()> {
-        self.enter()?;
+    async fn execute_raw(&mut self, sql: &'static str, action: &'static str) -> Result<()> {
+        self.before_statement()?;
         let result = self.conn.execute(sql).await;
-        self.leave(result, doing).map(drop)
+        self.after_statement(result, action).map(drop)
     }
 
     /// Runs a statement and says how many rows it changed.
-    pub(crate) async fn execute(&mut self, query: Query, doing: &'static str) -> Result<u64> {
-        self.enter()?;
+    pub(crate) async fn execute(&mut self, query: Query, action: &'static str) -> Result<u64> {
+        self.before_statement()?;
         let result = query.execute(&mut *self.conn).await;
-        Ok(self.leave(result, doing)?.rows_affected())
+        Ok(self.after_statement(result, action)?.rows_affected())
     }
 
     /// Runs a statement that must change one row; `missing` makes the error when it changed none.
-    pub(crate) async fn change(
+    pub(crate) async fn execute_one(
         &mut self,
         query: Query,
-        doing: &'static str,
+        action: &'static str,
         missing: impl FnOnce() -> StoreError,
     ) -> Result<()> {
-        match self.execute(query, doing).await? {
+        match self.execute(query, action).await? {
             0 => Err(missing()),
             _ => Ok(()),
         }
     }
 
     /// Begins a part that lands whole or not at all although it has several statements.
-    pub(crate) async fn part(&mut self) -> Result<()> {
-        self.raw("SAVEPOINT part", "creating a savepoint").await
+    pub(crate) async fn savepoint(&mut self) -> Result<()> {
+        self.execute_raw("SAVEPOINT part", "creating a savepoint").await
     }
 
     /// Ends the part: keeps it when `result` is good, else takes it back.
-    pub(crate) async fn end_part<T>(&mut self, result: Result<T>) -> Result<T> {
+    pub(crate) async fn end_savepoint<T>(&mut self, result: Result<T>) -> Result<T> {
         match result {
             Ok(value) => {
-                self.raw("RELEASE part", "releasing a savepoint").await?;
+                self.execute_raw("RELEASE part", "releasing a savepoint").await?;
                 Ok(value)
             }
-            Err(error) if self.spoiled => Err(error),
+            Err(error) if self.aborted => Err(error),
             Err(error) => {
-                self.raw("ROLLBACK TO part", "rolling back to a savepoint").await?;
-                self.raw("RELEASE part", "rolling back to a savepoint").await?;
+                self.execute_raw("ROLLBACK TO part", "rolling back to a savepoint").await?;
+                self.execute_raw("RELEASE part", "rolling back to a savepoint").await?;
                 Err(error)
             }
         }
     }
 
-    pub(crate) fn seal(&self, place: Place<'_>, secret: &SecretString) -> Result<Sealed> {
-        self.sealer.seal(place, secret)
+    pub(crate) fn encrypt(&self, context: EncryptionContext<'_>, secret: &SecretString) -> Result<EncryptedValue> {
+        self.cipher.encrypt(context, secret)
     }
 
-    pub(crate) fn unseal(&self, place: Place<'_>, sealed: &Sealed) -> Result<SecretString> {
-        self.sealer.unseal(place, sealed)
+    pub(crate) fn decrypt(&self, context: EncryptionContext<'_>, encrypted: &EncryptedValue) -> Result<SecretString> {
+        self.cipher.decrypt(context, encrypted)
     }
 
     /// Spoiled until `leave` says otherwise, so that a cancelled call spoils it too.
-    fn enter(&mut self) -> Result<()> {
-        if std::mem::replace(&mut self.spoiled, true) { Err(StoreError::Spoiled) } else { Ok(()) }
+    fn before_statement(&mut self) -> Result<()> {
+        if std::mem::replace(&mut self.aborted, true) { Err(StoreError::Aborted) } else { Ok(()) }
     }
 
-    fn leave<T>(&mut self, result: sqlx::Result<T>, doing: &'static str) -> Result<T> {
-        let result = result.map_err(|error| StoreError::driver(doing, error));
-        self.spoiled = result.as_ref().is_err_and(|error| !error.is_refusal());
+    fn after_statement<T>(&mut self, result: sqlx::Result<T>, action: &'static str) -> Result<T> {
+        let result = result.map_err(|error| StoreError::driver(action, error));
+        self.aborted = result.as_ref().is_err_and(|error| !error.is_rejection());
         result
     }
 }
 
 impl Db for Tx {
-    async fn all(&mut self, query: Query, doing: &'static str) -> Result<Vec<SqliteRow>> {
-        self.enter()?;
+    async fn all(&mut self, query: Query, action: &'static str) -> Result<Vec<SqliteRow>> {
+        self.before_statement()?;
         let result = query.fetch_all(&mut *self.conn).await;
-        self.leave(result, doing)
+        self.after_statement(result, action)
     }
 
-    async fn optional(&mut self, query: Query, doing: &'static str) -> Result<Option<SqliteRow>> {
-        self.enter()?;
+    async fn optional(&mut self, query: Query, action: &'static str) -> Result<Option<SqliteRow>> {
+        self.before_statement()?;
         let result = query.fetch_optional(&mut *self.conn).await;
-        self.leave(result, doing)
+        self.after_statement(result, action)
     }
 }
 

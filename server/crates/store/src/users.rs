@@ -38,7 +38,7 @@ pub struct UserRow {
 impl UserRow {
     /// Whether a login may end well, whatever way it goes: the one place that says so.
     pub fn may_log_in(&self) -> bool {
-        self.kind.logs_in() && self.state == UserState::Active
+        self.kind.can_log_in() && self.state == UserState::Active
     }
 }
 
@@ -53,26 +53,26 @@ macro_rules! select {
 
 const READING: &str = "reading users";
 
-fn user(row: &SqliteRow) -> Result<UserRow> {
+fn user_from_row(row: &SqliteRow) -> Result<UserRow> {
     Ok(UserRow {
         id: row.parsed("id")?,
         name: row.cell("name")?,
-        kind: row.word("kind")?,
+        kind: row.variant("kind")?,
         role: row.parsed("role")?,
-        state: row.word("state")?,
+        state: row.variant("state")?,
         password_hash: row.cell("password_hash")?,
         auth_epoch: row.cell("auth_epoch")?,
-        created_at: row.at("created_at")?,
-        last_login: row.at_opt("last_login")?,
+        created_at: row.timestamp("created_at")?,
+        last_login: row.timestamp_opt("last_login")?,
     })
 }
 
-async fn many(db: &mut impl Db) -> Result<Vec<UserRow>> {
-    db.all(select!("ORDER BY name"), READING).await?.iter().map(user).collect()
+async fn fetch_all(db: &mut impl Db) -> Result<Vec<UserRow>> {
+    db.all(select!("ORDER BY name"), READING).await?.iter().map(user_from_row).collect()
 }
 
-async fn one(db: &mut impl Db, query: Query) -> Result<Option<UserRow>> {
-    db.optional(query, READING).await?.as_ref().map(user).transpose()
+async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<UserRow>> {
+    db.optional(query, READING).await?.as_ref().map(user_from_row).transpose()
 }
 
 fn by_id(id: &UserId) -> Query {
@@ -89,7 +89,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn users(&self) -> Result<Vec<UserRow>> {
-        many(&mut self.reader()).await
+        fetch_all(&mut self.reader()).await
     }
 
     /// The user of this id.
@@ -97,7 +97,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn user(&self, id: &UserId) -> Result<Option<UserRow>> {
-        one(&mut self.reader(), by_id(id)).await
+        fetch_optional(&mut self.reader(), by_id(id)).await
     }
 
     /// The user of this name, whatever its case.
@@ -105,7 +105,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn user_by_name(&self, name: &str) -> Result<Option<UserRow>> {
-        one(&mut self.reader(), by_name(name)).await
+        fetch_optional(&mut self.reader(), by_name(name)).await
     }
 }
 
@@ -115,7 +115,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn users(&mut self) -> Result<Vec<UserRow>> {
-        many(self).await
+        fetch_all(self).await
     }
 
     /// The user of this id, as this change sees it.
@@ -123,7 +123,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn user(&mut self, id: &UserId) -> Result<Option<UserRow>> {
-        one(self, by_id(id)).await
+        fetch_optional(self, by_id(id)).await
     }
 
     /// The user of this name, whatever its case, as this change sees it.
@@ -131,7 +131,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn user_by_name(&mut self, name: &str) -> Result<Option<UserRow>> {
-        one(self, by_name(name)).await
+        fetch_optional(self, by_name(name)).await
     }
 
     /// Adds a user.
@@ -145,9 +145,9 @@ impl Tx {
         )
         .bind(user.id.as_str())
         .bind(user.name.as_str())
-        .bind(cells::word("kind", &user.kind)?)
+        .bind(cells::variant_name("kind", &user.kind)?)
         .bind(user.role.as_str())
-        .bind(cells::word("state", &user.state)?)
+        .bind(cells::variant_name("state", &user.state)?)
         .bind(user.password_hash.as_deref())
         .bind(user.auth_epoch)
         .bind(user.created_at.0)
@@ -164,7 +164,7 @@ impl Tx {
         let query = sqlx::query(
             "UPDATE users SET password_hash = ?, auth_epoch = auth_epoch + 1 WHERE id = ? RETURNING auth_epoch",
         );
-        self.new_epoch(id, query.bind(hash)).await
+        self.update_returning_epoch(id, query.bind(hash)).await
     }
 
     /// Sets the role; answers the new epoch.
@@ -174,7 +174,7 @@ impl Tx {
     pub async fn set_user_role(&mut self, id: &UserId, role: Role) -> Result<i64> {
         let query =
             sqlx::query("UPDATE users SET role = ?, auth_epoch = auth_epoch + 1 WHERE id = ? RETURNING auth_epoch");
-        self.new_epoch(id, query.bind(role.as_str())).await
+        self.update_returning_epoch(id, query.bind(role.as_str())).await
     }
 
     /// Sets whether the user may log in; answers the new epoch.
@@ -184,19 +184,19 @@ impl Tx {
     pub async fn set_user_state(&mut self, id: &UserId, state: UserState) -> Result<i64> {
         let query =
             sqlx::query("UPDATE users SET state = ?, auth_epoch = auth_epoch + 1 WHERE id = ? RETURNING auth_epoch");
-        self.new_epoch(id, query.bind(cells::word("state", &state)?)).await
+        self.update_returning_epoch(id, query.bind(cells::variant_name("state", &state)?)).await
     }
 
     /// Ends whatever was proved for a user up to now, logins that are halfway too; answers the new epoch.
     ///
     /// # Errors
     /// `NotFound`.
-    pub async fn raise_epoch(&mut self, id: &UserId) -> Result<i64> {
+    pub async fn increment_epoch(&mut self, id: &UserId) -> Result<i64> {
         let query = sqlx::query("UPDATE users SET auth_epoch = auth_epoch + 1 WHERE id = ? RETURNING auth_epoch");
-        self.new_epoch(id, query).await
+        self.update_returning_epoch(id, query).await
     }
 
-    async fn new_epoch(&mut self, id: &UserId, query: Query) -> Result<i64> {
+    async fn update_returning_epoch(&mut self, id: &UserId, query: Query) -> Result<i64> {
         let row = self.optional(query.bind(id.as_str()), "changing a user").await?;
         row.ok_or_else(|| StoreError::not_found("user", id))?.cell("auth_epoch")
     }
@@ -207,7 +207,7 @@ impl Tx {
     /// `NotFound`.
     pub async fn set_last_login(&mut self, id: &UserId, at: Timestamp) -> Result<()> {
         let query = sqlx::query("UPDATE users SET last_login = ? WHERE id = ?").bind(at.0).bind(id.as_str());
-        self.change(query, "recording a login", || StoreError::not_found("user", id)).await
+        self.execute_one(query, "recording a login", || StoreError::not_found("user", id)).await
     }
 
     /// Deletes a user with all sessions, codes and tokens.
@@ -216,6 +216,6 @@ impl Tx {
     /// `NotFound`.
     pub async fn delete_user(&mut self, id: &UserId) -> Result<()> {
         let query = sqlx::query("DELETE FROM users WHERE id = ?").bind(id.as_str());
-        self.change(query, "deleting a user", || StoreError::not_found("user", id)).await
+        self.execute_one(query, "deleting a user", || StoreError::not_found("user", id)).await
     }
 }

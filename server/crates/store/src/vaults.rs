@@ -6,7 +6,7 @@ use crate::{
     cells::{self, Cells},
     tx::Db,
 };
-use quorate_domain::{SecretId, ids::VaultId, snapshots::Vault, wide::Wide, words::counted};
+use quorate_domain::{SecretId, ids::VaultId, json_u64::JsonU64, plural::pluralize, snapshots::Vault};
 use sqlx::sqlite::SqliteRow;
 
 /// What the secret half of a vault's access key is sealed for.
@@ -41,19 +41,19 @@ macro_rules! select {
     };
 }
 
-fn row(row: &SqliteRow) -> Result<VaultRow> {
-    let wide = |number: i64| Wide(u64::try_from(number).unwrap_or_default());
+fn vault_from_row(row: &SqliteRow) -> Result<VaultRow> {
+    let unsigned = |number: i64| JsonU64(u64::try_from(number).unwrap_or_default());
     let identity: Option<SecretId> = row.parsed_opt("identity")?;
     let vault = Vault {
         id: row.parsed("id")?,
         name: row.cell("name")?,
-        place: row.json("place")?,
-        budget: row.cell::<Option<i64>>("budget")?.map(wide),
-        used: wide(row.cell("used")?),
-        snapshots: row.count("snapshots")?,
+        location: row.json("place")?,
+        budget: row.cell::<Option<i64>>("budget")?.map(unsigned),
+        used: unsigned(row.cell("used")?),
+        snapshots: row.unsigned("snapshots")?,
         recipient: row.cell("recipient")?,
         has_identity: identity.is_some(),
-        at: row.at("at")?,
+        at: row.timestamp("at")?,
         problem: row.cell("problem")?,
     };
     Ok(VaultRow { vault, secret: row.parsed_opt("secret")?, identity })
@@ -63,8 +63,8 @@ fn budget(vault: &Vault) -> Option<i64> {
     vault.budget.map(|budget| i64::try_from(budget.0).unwrap_or(i64::MAX))
 }
 
-async fn one(db: &mut impl Db, id: &VaultId) -> Result<Option<VaultRow>> {
-    db.optional(select!("WHERE v.id = ?").bind(id.as_str()), READING).await?.as_ref().map(row).transpose()
+async fn fetch_by_id(db: &mut impl Db, id: &VaultId) -> Result<Option<VaultRow>> {
+    db.optional(select!("WHERE v.id = ?").bind(id.as_str()), READING).await?.as_ref().map(vault_from_row).transpose()
 }
 
 impl Store {
@@ -73,7 +73,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn vaults(&self) -> Result<Vec<VaultRow>> {
-        self.reader().all(select!("ORDER BY v.at, v.rowid"), READING).await?.iter().map(row).collect()
+        self.reader().all(select!("ORDER BY v.at, v.rowid"), READING).await?.iter().map(vault_from_row).collect()
     }
 
     /// Whether a user ever saved a vault with this directory, according to the audit log.
@@ -91,7 +91,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn vault(&self, id: &VaultId) -> Result<Option<VaultRow>> {
-        one(&mut self.reader(), id).await
+        fetch_by_id(&mut self.reader(), id).await
     }
 }
 
@@ -101,7 +101,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn vaults(&mut self) -> Result<Vec<VaultRow>> {
-        self.all(select!("ORDER BY v.at, v.rowid"), READING).await?.iter().map(row).collect()
+        self.all(select!("ORDER BY v.at, v.rowid"), READING).await?.iter().map(vault_from_row).collect()
     }
 
     /// The vault of this id, as this change sees it.
@@ -109,7 +109,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn vault(&mut self, id: &VaultId) -> Result<Option<VaultRow>> {
-        one(self, id).await
+        fetch_by_id(self, id).await
     }
 
     /// Keeps a new vault.
@@ -123,7 +123,7 @@ impl Tx {
         )
         .bind(new.vault.id.as_str())
         .bind(new.vault.name.clone())
-        .bind(cells::json("place", &new.vault.place)?)
+        .bind(cells::json("place", &new.vault.location)?)
         .bind(budget(&new.vault))
         .bind(new.vault.recipient.clone())
         .bind(new.secret.as_ref().map(SecretId::as_str))
@@ -144,14 +144,15 @@ impl Tx {
              WHERE id = ?",
         )
         .bind(new.vault.name.clone())
-        .bind(cells::json("place", &new.vault.place)?)
+        .bind(cells::json("place", &new.vault.location)?)
         .bind(budget(&new.vault))
         .bind(new.vault.recipient.clone())
         .bind(new.secret.as_ref().map(SecretId::as_str))
         .bind(new.identity.as_ref().map(SecretId::as_str))
         .bind(new.vault.problem.clone())
         .bind(new.vault.id.as_str());
-        self.change(query, "updating backup storage", || StoreError::not_found("backup storage", &new.vault.id)).await
+        self.execute_one(query, "updating backup storage", || StoreError::not_found("backup storage", &new.vault.id))
+            .await
     }
 
     /// Notes why a vault could not be used; empty: it could.
@@ -161,7 +162,8 @@ impl Tx {
     pub async fn set_vault_problem(&mut self, id: &VaultId, problem: &str) -> Result<()> {
         let query =
             sqlx::query("UPDATE vaults SET problem = ? WHERE id = ?").bind(problem.to_owned()).bind(id.as_str());
-        self.change(query, "recording a backup storage error", || StoreError::not_found("backup storage", id)).await
+        self.execute_one(query, "recording a backup storage error", || StoreError::not_found("backup storage", id))
+            .await
     }
 
     /// Forgets a vault with the rows of snapshots that failed in it and of copies of the database, and its secrets. What lies in it stays there.
@@ -171,19 +173,19 @@ impl Tx {
     pub async fn delete_vault(&mut self, id: &VaultId) -> Result<()> {
         let row = self.vault(id).await?.ok_or_else(|| StoreError::not_found("backup storage", id))?;
         if row.vault.snapshots > 0 {
-            let has = counted(row.vault.snapshots.into(), "snapshot");
-            let what = format!("backup storage {} still has {has}", row.vault.name);
-            return Err(StoreError::Conflict { field: "", what });
+            let snapshot_count = pluralize(row.vault.snapshots.into(), "snapshot");
+            let message = format!("backup storage {} still has {snapshot_count}", row.vault.name);
+            return Err(StoreError::Conflict { field: "", message });
         }
         let query = sqlx::query("SELECT 1 FROM snapshot_schedules WHERE vault = ? LIMIT 1").bind(id.as_str());
         if self.optional(query, READING).await?.is_some() {
-            let what = format!("a snapshot schedule uses backup storage {}", row.vault.name);
-            return Err(StoreError::Conflict { field: "", what });
+            let message = format!("a snapshot schedule uses backup storage {}", row.vault.name);
+            return Err(StoreError::Conflict { field: "", message });
         }
         let query = sqlx::query("SELECT 1 FROM console_schedule WHERE vault = ?").bind(id.as_str());
         if self.optional(query, READING).await?.is_some() {
-            let what = format!("the console backup schedule uses backup storage {}", row.vault.name);
-            return Err(StoreError::Conflict { field: "", what });
+            let message = format!("the console backup schedule uses backup storage {}", row.vault.name);
+            return Err(StoreError::Conflict { field: "", message });
         }
         let query = sqlx::query("DELETE FROM snapshots WHERE vault = ?").bind(id.as_str());
         self.execute(query, "deleting failed snapshot records").await?;

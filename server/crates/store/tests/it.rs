@@ -17,17 +17,17 @@ mod claims;
 #[path = "it/clusters.rs"]
 mod clusters;
 #[cfg(test)]
-#[path = "it/copies.rs"]
-mod copies;
-#[cfg(test)]
 #[path = "it/crash.rs"]
 mod crash;
 #[cfg(test)]
+#[path = "it/database_backup.rs"]
+mod database_backup;
+#[cfg(test)]
+#[path = "it/encryption.rs"]
+mod encryption;
+#[cfg(test)]
 #[path = "it/fleet.rs"]
 mod fleet;
-#[cfg(test)]
-#[path = "it/growth.rs"]
-mod growth;
 #[cfg(test)]
 #[path = "it/host_tasks.rs"]
 mod host_tasks;
@@ -47,11 +47,11 @@ mod key_rules;
 #[path = "it/key_undo.rs"]
 mod key_undo;
 #[cfg(test)]
-#[path = "it/keys.rs"]
-mod keys;
-#[cfg(test)]
 #[path = "it/log.rs"]
 mod log;
+#[cfg(test)]
+#[path = "it/master_key.rs"]
+mod master_key;
 #[cfg(test)]
 #[path = "it/migrations.rs"]
 mod migrations;
@@ -59,14 +59,14 @@ mod migrations;
 #[path = "it/output.rs"]
 mod output;
 #[cfg(test)]
-#[path = "it/people.rs"]
-mod people;
+#[path = "it/pruning.rs"]
+mod pruning;
+#[cfg(test)]
+#[path = "it/roles_and_logins.rs"]
+mod roles_and_logins;
 #[cfg(test)]
 #[path = "it/rotation.rs"]
 mod rotation;
-#[cfg(test)]
-#[path = "it/sealing.rs"]
-mod sealing;
 #[cfg(test)]
 #[path = "it/snapshots.rs"]
 mod snapshots;
@@ -74,5 +74,5 @@ mod snapshots;
 #[path = "it/support.rs"]
 mod support;
 #[cfg(test)]
-#[path = "it/team.rs"]
-mod team;
+#[path = "it/users.rs"]
+mod users;

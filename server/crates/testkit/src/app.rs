@@ -42,10 +42,10 @@ impl App {
     /// Any part of it fails: a test cannot go on.
     pub async fn start(binary: impl AsRef<Path>, data_dir: &Path, environment: &[(&str, &str)]) -> Self {
         let binary = binary.as_ref().to_owned();
-        let add = ["user", "add", "--name", ADMIN, "--role", "admin", "--password-stdin"];
-        command(&binary, data_dir, &add, PASSWORD).await;
-        let make = ["token", "create", "--name", "tests", "--role", "admin", "--destructive"];
-        let token = command(&binary, data_dir, &make, "").await;
+        let add_user = ["user", "add", "--name", ADMIN, "--role", "admin", "--password-stdin"];
+        run_cli(&binary, data_dir, &add_user, PASSWORD).await;
+        let create_token = ["token", "create", "--name", "tests", "--role", "admin", "--destructive"];
+        let token = run_cli(&binary, data_dir, &create_token, "").await;
         let reservation = reserve_port();
         let mut app = Self {
             binary,
@@ -109,7 +109,7 @@ impl App {
     ///
     /// # Panics
     /// It has not ended within `deadline`.
-    pub async fn ended(&mut self, deadline: Duration) {
+    pub async fn wait_for_exit(&mut self, deadline: Duration) {
         let mut child = self.child.take().expect("runs");
         tokio::time::timeout(deadline, child.wait()).await.expect("ends in time").expect("reaped");
     }
@@ -163,9 +163,9 @@ impl App {
     /// # Panics
     /// Another status.
     pub async fn post(&self, path: &str, body: Value) -> Value {
-        let (status, answer) = self.request(Method::POST, path, Some(body)).await;
-        assert!(status.is_success(), "POST {path}: {status} {answer}");
-        answer
+        let (status, response) = self.request(Method::POST, path, Some(body)).await;
+        assert!(status.is_success(), "POST {path}: {status} {response}");
+        response
     }
 
     /// Registers `targets` (`user@address`, name), trusts what they offer, and gathers facts; gives the hosts' ids.
@@ -177,7 +177,7 @@ impl App {
         let added = self.post("/hosts", json!({ "hosts": hosts })).await;
         let ids: Vec<String> = added.as_array().expect("rows").iter().map(|h| text(&h["id"])).collect();
         for id in &ids {
-            let offered = self.offered(id).await;
+            let offered = self.offered_fingerprints(id).await;
             self.post(&format!("/hosts/{id}/trust"), json!({ "fingerprints": offered })).await;
             self.post(&format!("/hosts/{id}/facts"), json!({})).await;
         }
@@ -188,7 +188,7 @@ impl App {
     ///
     /// # Panics
     /// None within 20 s.
-    pub async fn offered(&self, host: &str) -> Vec<String> {
+    pub async fn offered_fingerprints(&self, host: &str) -> Vec<String> {
         let mut offered = Vec::new();
         until(Duration::from_secs(20), "host keys are fetched", async || {
             let row = self.get(&format!("/hosts/{host}")).await;
@@ -214,10 +214,10 @@ impl App {
         let start =
             json!({"kind": kind, "params": plan["params"], "digest": plan["digest"], "confirm": plan["confirm"]});
         let (status, started) = self.request(Method::POST, "/operations", Some(start)).await;
-        let verdicts = |plan: &Value| -> Vec<Value> { plan["checks"].as_array().cloned().unwrap_or_default() };
-        let (reviewed, now) = (verdicts(&plan), verdicts(&started["plan"]));
-        let moved: Vec<&Value> = reviewed.iter().chain(&now).filter(|c| c["verdict"] != "pass").collect();
-        assert!(status.is_success(), "{status} {} {}: {moved:?}", started["title"], started["detail"]);
+        let checks = |plan: &Value| -> Vec<Value> { plan["checks"].as_array().cloned().unwrap_or_default() };
+        let (reviewed, current) = (checks(&plan), checks(&started["plan"]));
+        let not_passing: Vec<&Value> = reviewed.iter().chain(&current).filter(|c| c["verdict"] != "pass").collect();
+        assert!(status.is_success(), "{status} {} {}: {not_passing:?}", started["title"], started["detail"]);
         text(&started["operation"])
     }
 
@@ -225,12 +225,12 @@ impl App {
     ///
     /// # Panics
     /// At once, with the reason, if the operation pauses or ends before that step.
-    pub async fn begins(&self, operation: &str, step: usize, deadline: Duration) {
+    pub async fn wait_for_step(&self, operation: &str, step: usize, deadline: Duration) {
         until(deadline, "the step begins", async || {
             let detail = self.get(&format!("/operations/{operation}")).await;
-            let begun = detail["steps"][step] != "waiting";
-            assert!(begun || is_active(&detail), "the operation stopped before step {step}: {}", detail["summary"]);
-            begun
+            let started = detail["steps"][step] != "waiting";
+            assert!(started || is_active(&detail), "the operation stopped before step {step}: {}", detail["summary"]);
+            started
         })
         .await;
     }
@@ -239,7 +239,7 @@ impl App {
     ///
     /// # Panics
     /// It is active after `deadline`.
-    pub async fn rest(&self, operation: &str, deadline: Duration) -> Value {
+    pub async fn wait_idle(&self, operation: &str, deadline: Duration) -> Value {
         let mut detail = Value::Null;
         until(deadline, "the operation rests", async || {
             // Each response renders the whole plan; asked without a pause, a debug build spends a core on that.
@@ -255,8 +255,8 @@ impl App {
     ///
     /// # Panics
     /// It rests in another state, with its reason and last output.
-    pub async fn done(&self, operation: &str, deadline: Duration) -> Value {
-        let detail = self.rest(operation, deadline).await;
+    pub async fn wait_done(&self, operation: &str, deadline: Duration) -> Value {
+        let detail = self.wait_idle(operation, deadline).await;
         let output = detail["output"].as_array().map(|l| l[l.len().saturating_sub(15)..].to_vec());
         assert_eq!(detail["summary"]["state"], "done", "{}\n{output:#?}", detail["summary"]["reason"]);
         detail
@@ -276,7 +276,7 @@ pub fn text(value: &Value) -> String {
     value.as_str().unwrap_or_else(|| panic!("a string is wanted, not {value}")).to_owned()
 }
 
-async fn command(binary: &Path, data_dir: &Path, args: &[&str], stdin: &str) -> String {
+async fn run_cli(binary: &Path, data_dir: &Path, args: &[&str], stdin: &str) -> String {
     let mut child = Command::new(binary)
         .args(args)
         .arg("--data-dir")

@@ -3,22 +3,23 @@
 //! real hosts are `lab`'s business.
 
 mod binary;
+mod peer_proxy;
 mod process;
 mod relay;
 mod secured;
-mod wire;
 
-pub use binary::{etcd_binary, programs_for_console};
+pub use binary::{etcd_binary, link_etcd_binaries};
 pub use process::EtcdProcess;
 pub use relay::Relay;
 pub use secured::SecuredEtcd;
 
 use crate::until::{until, until_some};
 use futures::future::join_all;
-use process::Shape;
+use peer_proxy::PeerProxy;
+use process::MemberConfig;
 use quorate_domain::MemberId;
 use quorate_etcd::{
-    Consistency, EtcdError, Material, MemberClient, MemberEndpoint, StatusReply, bootstrap_member_id, etcd_client,
+    Consistency, EtcdError, MemberClient, MemberEndpoint, RawCredentials, StatusReply, bootstrap_member_id, etcd_client,
 };
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -26,7 +27,6 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
     time::Duration,
 };
-use wire::Wire;
 
 /// The version that tests run unless they are about another (the guide's).
 pub const VERSION: &str = "3.5.16";
@@ -37,14 +37,14 @@ pub const ETCD_3_6: &str = "3.6.17";
 /// The current release of the 3.7 line in the lab's mirror.
 pub const ETCD_3_7: &str = "3.7.4";
 /// How long a cluster may take to agree on something; generous, because a loaded machine is no failure.
-pub const PATIENCE: Duration = Duration::from_secs(40);
+pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Deadline of a single call in tests that are not about deadlines.
-pub const CALL: Duration = Duration::from_secs(5);
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A cluster of real processes. Members are named by their index, in the order they came.
 pub struct EtcdCluster {
     members: Vec<EtcdProcess>,
-    wire: Wire,
+    proxy: PeerProxy,
     binary: PathBuf,
     token: String,
     ip: Ipv4Addr,
@@ -72,34 +72,34 @@ impl EtcdCluster {
     /// # Panics
     /// As [`Self::start`].
     pub async fn start_with_flags(version: &str, size: usize, flags: &[String]) -> Self {
-        let ip = own_address();
+        let ip = unique_loopback_address();
         let token = format!("test-{ip}");
-        let wire = Wire::new();
-        let mut shapes = Vec::new();
+        let proxy = PeerProxy::new();
+        let mut configs = Vec::new();
         for i in 0..size {
-            shapes.push(shape(i, ip, &wire).await);
+            configs.push(member_config(i, ip, &proxy).await);
         }
-        let initial: Vec<String> = shapes.iter().map(|s| format!("{}={}", s.name, s.peer_url)).collect();
+        let initial: Vec<String> = configs.iter().map(|s| format!("{}={}", s.name, s.peer_url)).collect();
         let binary = etcd_binary(version);
-        let members: Vec<EtcdProcess> = shapes
+        let members: Vec<EtcdProcess> = configs
             .into_iter()
-            .map(|shape| {
-                wire.name(bootstrap_member_id(std::slice::from_ref(&shape.peer_url), &token), &shape.peer_url);
-                EtcdProcess::start(&binary, shape, &initial.join(","), &token, "new", flags)
+            .map(|config| {
+                proxy.register(bootstrap_member_id(std::slice::from_ref(&config.peer_url), &token), &config.peer_url);
+                EtcdProcess::start(&binary, config, &initial.join(","), &token, "new", flags)
             })
             .collect();
-        let cluster = Self { members, wire, binary, token, ip };
+        let cluster = Self { members, proxy, binary, token, ip };
         // A member serves clients once it has applied its own name and client URLs. Its peers may apply them later.
         for i in 0..size {
             let client = cluster.client(i);
-            until(PATIENCE, "all members are published", async || {
-                let list = client.members(Consistency::Serializable, CALL).await;
+            until(SETTLE_TIMEOUT, "all members are published", async || {
+                let list = client.members(Consistency::Serializable, CALL_TIMEOUT).await;
                 list.is_ok_and(|list| list.members.iter().all(|member| !member.client_urls.is_empty()))
             })
             .await;
         }
-        let all: Vec<usize> = (0..size).collect();
-        cluster.leader_among(&all).await;
+        let indexes: Vec<usize> = (0..size).collect();
+        cluster.leader_among(&indexes).await;
         cluster
     }
 
@@ -143,7 +143,7 @@ impl EtcdCluster {
     /// # Errors
     /// As the client answers.
     pub async fn status(&self, i: usize) -> Result<StatusReply, EtcdError> {
-        self.client(i).status(CALL).await
+        self.client(i).status(CALL_TIMEOUT).await
     }
 
     /// Its id, from itself.
@@ -159,12 +159,12 @@ impl EtcdCluster {
     /// # Panics
     /// When they do not agree in time.
     pub async fn leader_among(&self, members: &[usize]) -> usize {
-        until_some(PATIENCE, "one leader", async || {
-            let answers = join_all(members.iter().map(|&i| self.status(i))).await;
-            let answers: Vec<StatusReply> = answers.into_iter().collect::<Result<_, _>>().ok()?;
-            let leader = answers.first()?.status.leader?;
-            let agreed = answers.iter().all(|a| a.status.leader == Some(leader));
-            agreed.then(|| answers.iter().position(|a| a.member_id == leader).map(|at| members[at]))?
+        until_some(SETTLE_TIMEOUT, "one leader", async || {
+            let statuses = join_all(members.iter().map(|&i| self.status(i))).await;
+            let statuses: Vec<StatusReply> = statuses.into_iter().collect::<Result<_, _>>().ok()?;
+            let leader = statuses.first()?.status.leader?;
+            let agreed = statuses.iter().all(|a| a.status.leader == Some(leader));
+            agreed.then(|| statuses.iter().position(|a| a.member_id == leader).map(|index| members[index]))?
         })
         .await
     }
@@ -174,13 +174,13 @@ impl EtcdCluster {
     /// # Panics
     /// When it does not answer before (its id must be known).
     pub async fn isolate(&self, i: usize) {
-        self.wire.name(self.id(i).await, self.members[i].peer_url());
-        self.wire.cut(self.members[i].peer_url());
+        self.proxy.register(self.id(i).await, self.members[i].peer_url());
+        self.proxy.isolate(self.members[i].peer_url());
     }
 
     /// Puts a member's wires back.
     pub fn heal(&self, i: usize) {
-        self.wire.mend(self.members[i].peer_url());
+        self.proxy.heal(self.members[i].peer_url());
     }
 
     /// Puts a relay where clients find a member, which starts anew behind it.
@@ -188,13 +188,14 @@ impl EtcdCluster {
     /// # Panics
     /// When the member does not come back.
     pub async fn relay(&mut self, i: usize) -> Relay {
-        let (at, behind) = (port(self.ip, CLIENTS, i), port(self.ip, RELAYED, i));
+        let (public_address, backend_address) =
+            (member_address(self.ip, CLIENT_PORT_BASE, i), member_address(self.ip, RELAYED_PORT_BASE, i));
         self.members[i].kill();
-        let relay = Relay::open(at, behind).await;
-        self.members[i].listen_behind(behind);
+        let relay = Relay::open(public_address, backend_address).await;
+        self.members[i].listen_behind_relay(backend_address);
         self.members[i].run();
-        let all: Vec<usize> = (0..self.len()).collect();
-        self.leader_among(&all).await;
+        let indexes: Vec<usize> = (0..self.len()).collect();
+        self.leader_among(&indexes).await;
         relay
     }
 
@@ -204,18 +205,21 @@ impl EtcdCluster {
     /// When it does not come to life.
     pub async fn add_learner(&mut self, through: usize) -> usize {
         let i = self.members.len();
-        let shape = shape(i, self.ip, &self.wire).await;
-        let urls = vec![shape.peer_url.clone()];
+        let config = member_config(i, self.ip, &self.proxy).await;
+        let urls = vec![config.peer_url.clone()];
         let add = async |etcd: etcd_client::Client| {
             let options = etcd_client::MemberAddOptions::new().with_is_learner();
             Ok(etcd.cluster_client().member_add(urls.clone(), Some(options)).await?)
         };
         // etcd refuses ("unhealthy cluster") until all voters have been connected for five seconds.
-        until(PATIENCE, "the member is added", async || self.client(through).call(CALL, &add).await.is_ok()).await;
-        let known = self.members.iter().map(|m| format!("{}={}", m.name(), m.peer_url()));
-        let initial: Vec<String> = known.chain([format!("{}={}", shape.name, shape.peer_url)]).collect();
-        self.members.push(EtcdProcess::start(&self.binary, shape, &initial.join(","), &self.token, "existing", &[]));
-        until(PATIENCE, "the learner answers", async || self.status(i).await.is_ok()).await;
+        until(SETTLE_TIMEOUT, "the member is added", async || {
+            self.client(through).call(CALL_TIMEOUT, &add).await.is_ok()
+        })
+        .await;
+        let existing = self.members.iter().map(|m| format!("{}={}", m.name(), m.peer_url()));
+        let initial: Vec<String> = existing.chain([format!("{}={}", config.name, config.peer_url)]).collect();
+        self.members.push(EtcdProcess::start(&self.binary, config, &initial.join(","), &self.token, "existing", &[]));
+        until(SETTLE_TIMEOUT, "the learner answers", async || self.status(i).await.is_ok()).await;
         i
     }
 
@@ -224,35 +228,35 @@ impl EtcdCluster {
     ///
     /// # Panics
     /// When etcd refuses.
-    pub async fn enable_users(&self, through: usize) -> Material {
-        secured::enable_users(&self.client(through)).await;
-        Material { user: "root".into(), password: SecuredEtcd::PASSWORD.into(), ..Material::default() }
+    pub async fn enable_auth(&self, through: usize) -> RawCredentials {
+        secured::enable_auth(&self.client(through)).await;
+        RawCredentials { user: "root".into(), password: SecuredEtcd::PASSWORD.into(), ..RawCredentials::default() }
     }
 }
 
 /// The first member's port for clients, …
-const CLIENTS: u16 = 21_000;
+const CLIENT_PORT_BASE: u16 = 21_000;
 /// … and the one that it has behind a relay.
-const RELAYED: u16 = 25_000;
+const RELAYED_PORT_BASE: u16 = 25_000;
 
 /// The address is the cluster's own, so each port of it is what it says. Below the range that the kernel hands out.
-fn port(ip: Ipv4Addr, first: u16, i: usize) -> SocketAddr {
-    SocketAddr::from((ip, first + u16::try_from(i).expect("few members")))
+fn member_address(ip: Ipv4Addr, base_port: u16, i: usize) -> SocketAddr {
+    SocketAddr::from((ip, base_port + u16::try_from(i).expect("few members")))
 }
 
-async fn shape(i: usize, ip: Ipv4Addr, wire: &Wire) -> Shape {
-    let listen = port(ip, 22_000, i);
-    let advertised = wire.listen(port(ip, 23_000, i), listen).await;
-    Shape {
+async fn member_config(i: usize, ip: Ipv4Addr, proxy: &PeerProxy) -> MemberConfig {
+    let listen = member_address(ip, 22_000, i);
+    let advertised = proxy.listen(member_address(ip, 23_000, i), listen).await;
+    MemberConfig {
         name: format!("m{i}"),
-        client_url: format!("http://{}", port(ip, CLIENTS, i)),
+        client_url: format!("http://{}", member_address(ip, CLIENT_PORT_BASE, i)),
         listen_peer_url: format!("http://{listen}"),
         peer_url: advertised,
     }
 }
 
 /// A loopback address that no other cluster of this or another test process uses.
-fn own_address() -> Ipv4Addr {
+fn unique_loopback_address() -> Ipv4Addr {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let [_, _, high, low] = std::process::id().to_be_bytes();
     let count = COUNT.fetch_add(1, Ordering::Relaxed).to_be_bytes()[3];

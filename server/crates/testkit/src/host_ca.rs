@@ -8,7 +8,7 @@ use std::{fs, path::PathBuf, process::Command};
 use tempfile::TempDir;
 
 /// systemd counts restarts, and a test has many in a few seconds.
-const RESTART: &str = "systemctl reset-failed ssh && systemctl restart ssh";
+const RESTART_SSHD: &str = "systemctl reset-failed ssh && systemctl restart ssh";
 
 /// An authority.
 pub struct HostCa {
@@ -42,16 +42,16 @@ impl HostCa {
     /// A part of it fails.
     pub async fn certify(&self, lab: &Lab, host: &LabHost, names: &str, validity: &str) {
         let key = "/etc/ssh/ssh_host_ed25519_key";
-        let make =
+        let generate =
             format!("rm -f {key} {key}.pub {key}-cert.pub && ssh-keygen -q -t ed25519 -N '' -f {key} && cat {key}.pub");
-        fs::write(self.file("host.pub"), lab.exec(host, &make).await).expect("written");
+        fs::write(self.file("host.pub"), lab.exec(host, &generate).await).expect("written");
         let authority = self.file("ca");
         let authority = authority.to_str().expect("a plain path");
         self.keygen(&["-q", "-s", authority, "-h", "-I", &host.name, "-n", names, "-V", validity], "host.pub");
         let certificate = fs::read(self.file("host-cert.pub")).expect("a certificate");
         let install = format!(
             "cat >{key}-cert.pub && sed -i '/^HostCertificate /d' /etc/ssh/sshd_config && \
-             sed -i '1i HostCertificate {key}-cert.pub' /etc/ssh/sshd_config && {RESTART}"
+             sed -i '1i HostCertificate {key}-cert.pub' /etc/ssh/sshd_config && {RESTART_SSHD}"
         );
         let output = lab.exec_with_input(host, &install, &certificate).await;
         assert!(output.status.success(), "certifying {}: {output:?}", host.name);
@@ -61,8 +61,8 @@ impl HostCa {
     ///
     /// # Panics
     /// sshd does not start.
-    pub async fn strip(lab: &Lab, host: &LabHost) {
-        lab.exec(host, &format!("sed -i '/^HostCertificate /d' /etc/ssh/sshd_config && {RESTART}")).await;
+    pub async fn remove_certificate(lab: &Lab, host: &LabHost) {
+        lab.exec(host, &format!("sed -i '/^HostCertificate /d' /etc/ssh/sshd_config && {RESTART_SSHD}")).await;
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -70,8 +70,8 @@ impl HostCa {
     }
 
     fn keygen(&self, args: &[&str], file: &str) {
-        let made = Command::new("ssh-keygen").args(args).arg(self.file(file)).status().expect("ssh-keygen");
-        assert!(made.success(), "ssh-keygen {args:?}");
+        let status = Command::new("ssh-keygen").args(args).arg(self.file(file)).status().expect("ssh-keygen");
+        assert!(status.success(), "ssh-keygen {args:?}");
     }
 }
 

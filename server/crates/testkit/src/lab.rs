@@ -15,7 +15,7 @@ use tokio::process::Command;
 /// How long a lease waits for other tests to give hosts back.
 const LEASE_DEADLINE: Duration = Duration::from_secs(900);
 /// How long others take to make their hosts as new.
-const RENEWAL: Duration = Duration::from_secs(20);
+const RECREATE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Hosts that the lab can have.
 const HOSTS: std::ops::RangeInclusive<u8> = 1..=9;
 
@@ -70,16 +70,16 @@ impl Lab {
     /// The lab is down, has fewer than `n` hosts, or they do not get free within 15 minutes.
     pub async fn lease(n: usize) -> Self {
         let dir = lab_dir();
-        let wanted = format!("{n} lab hosts are up (`make lab-up HOSTS={}`)", n.max(3));
+        let description = format!("{n} lab hosts are up (`make lab-up HOSTS={}`)", n.max(3));
         // Another test may be making its own as new at this very moment; they are not there then.
-        let there = until_some(RENEWAL, &wanted, async || {
-            let there: Vec<u8> = HOSTS.filter(|i| dir.join(format!("hosts/{i}/created")).exists()).collect();
-            (there.len() >= n).then_some(there)
+        let available = until_some(RECREATE_TIMEOUT, &description, async || {
+            let available: Vec<u8> = HOSTS.filter(|i| dir.join(format!("hosts/{i}/created")).exists()).collect();
+            (available.len() >= n).then_some(available)
         })
         .await;
-        let (numbers, locks) = take(n, &there).await;
+        let (numbers, locks) = lock_hosts(n, &available).await;
         let lab = Self { hosts: numbers.into_iter().map(LabHost::new).collect(), dir, _locks: locks };
-        lab.renew().await;
+        lab.wipe_used_hosts().await;
         lab
     }
 
@@ -106,8 +106,8 @@ impl Lab {
     /// The host's public key lines (`ssh-ed25519 AAAA…`), to compare with what a console offers.
     pub fn host_keys(&self, host: &LabHost) -> Vec<String> {
         let text = fs::read_to_string(self.dir.join("known_hosts")).expect("the lab's known_hosts");
-        let mine = format!("{} ", host.address);
-        text.lines().filter_map(|line| line.strip_prefix(&mine)).map(str::to_owned).collect()
+        let prefix = format!("{} ", host.address);
+        text.lines().filter_map(|line| line.strip_prefix(&prefix)).map(str::to_owned).collect()
     }
 
     /// Lets a public key log in to every login of all leased hosts.
@@ -172,79 +172,79 @@ impl Lab {
 
     /// Installs Debian packages that the base image lacks. The first use downloads them.
     pub async fn install(&self, host: &LabHost, packages: &[&str]) {
-        self.on("install", host, &packages.iter().map(|package| (*package).to_owned()).collect::<Vec<_>>()).await;
+        self.run_on("install", host, &packages.iter().map(|package| (*package).to_owned()).collect::<Vec<_>>()).await;
     }
 
     /// Cuts the power: everything on the host dies at once, its disk stays.
     pub async fn kill(&self, host: &LabHost) {
-        self.on("kill", host, &[]).await;
+        self.run_on("kill", host, &[]).await;
     }
 
     /// Boots the host again and waits until it can be logged in to.
     pub async fn start(&self, host: &LabHost) {
-        self.on("start", host, &[]).await;
+        self.run_on("start", host, &[]).await;
     }
 
     /// Freezes the whole host: it holds its connections and answers nothing.
     pub async fn pause(&self, host: &LabHost) {
-        self.on("pause", host, &[]).await;
+        self.run_on("pause", host, &[]).await;
     }
 
     /// Lets a frozen host go on.
     pub async fn resume(&self, host: &LabHost) {
-        self.on("resume", host, &[]).await;
+        self.run_on("resume", host, &[]).await;
     }
 
     /// The host and the others lose each other's packets; this machine still reaches them.
     pub async fn partition(&self, host: &LabHost, others: &[&LabHost]) {
         let others: Vec<String> = others.iter().map(|other| other.number.to_string()).collect();
-        self.on("partition", host, &others).await;
+        self.run_on("partition", host, &others).await;
     }
 
     /// Pulls the host's cable: nobody reaches it.
     pub async fn unplug(&self, host: &LabHost) {
-        self.on("unplug", host, &[]).await;
+        self.run_on("unplug", host, &[]).await;
     }
 
     /// Takes logins on so many ports from 3001 on, too, as if the host were many.
-    pub async fn more_ports(&self, host: &LabHost, ports: u16) {
-        self.on("ports", host, &[ports.to_string()]).await;
+    pub async fn open_extra_ssh_ports(&self, host: &LabHost, ports: u16) {
+        self.run_on("ports", host, &[ports.to_string()]).await;
     }
 
     /// Moves the host's disk into memory, so that it can be filled. Reboots the host.
     pub async fn use_memory_disk(&self, host: &LabHost) {
-        self.on("memdisk", host, &[]).await;
+        self.run_on("memdisk", host, &[]).await;
     }
 
     /// Leaves no free space on the host. Needs [`Lab::use_memory_disk`].
     pub async fn fill_disk(&self, host: &LabHost) {
-        self.on("filldisk", host, &[]).await;
+        self.run_on("filldisk", host, &[]).await;
     }
 
     /// Undoes partition, unplug, slow and a full disk.
     pub async fn heal(&self, host: &LabHost) {
-        self.on("heal", host, &[]).await;
+        self.run_on("heal", host, &[]).await;
     }
 
     /// Reinstalls the host: new disk, new host keys; keys that were authorized are gone.
     pub async fn wipe(&self, host: &LabHost) {
-        self.on("wipe", host, &[]).await;
+        self.run_on("wipe", host, &[]).await;
         self.mark_used(host);
     }
 
-    async fn on(&self, verb: &str, host: &LabHost, more: &[String]) {
+    async fn run_on(&self, verb: &str, host: &LabHost, extra_args: &[String]) {
         assert!(self.hosts.contains(host), "{} is not leased by this test", host.name);
         let number = host.number.to_string();
-        let args: Vec<&str> = [verb, &number].into_iter().chain(more.iter().map(String::as_str)).collect();
-        run(&args).await;
+        let args: Vec<&str> = [verb, &number].into_iter().chain(extra_args.iter().map(String::as_str)).collect();
+        run_lab_sh(&args).await;
     }
 
     /// Wipes the hosts whose disk was leased before, and notes that it is used now.
-    async fn renew(&self) {
+    async fn wipe_used_hosts(&self) {
         let used: Vec<String> =
             self.hosts.iter().filter(|host| self.was_used(host)).map(|host| host.number.to_string()).collect();
         if !used.is_empty() {
-            run(&["wipe"].into_iter().chain(used.iter().map(String::as_str)).collect::<Vec<_>>()).await;
+            run_lab_sh(&["wipe"].into_iter().chain(used.iter().map(String::as_str)).collect::<Vec<_>>()).await;
         }
         for host in &self.hosts {
             self.mark_used(host);
@@ -276,16 +276,16 @@ impl Drop for Lab {
 }
 
 /// Locks `n` of the hosts that are `there`. Whoever waits holds the queue's lock, so a test that wants many is not passed for ever.
-async fn take(n: usize, there: &[u8]) -> (Vec<u8>, Vec<File>) {
+async fn lock_hosts(n: usize, available: &[u8]) -> (Vec<u8>, Vec<File>) {
     let queue = open_lock("queue");
     until(LEASE_DEADLINE, "the queue for lab hosts", async || try_lock(&queue)).await;
     until_some(LEASE_DEADLINE, "lab hosts that other tests give back", async || {
-        let free = there
+        let free = available
             .iter()
             .map(|&number| (number, open_lock(&format!("host{number}"))))
             .filter(|(_, file)| try_lock(file));
-        let taken: (Vec<u8>, Vec<File>) = free.take(n).unzip();
-        (taken.0.len() == n).then_some(taken)
+        let locked: (Vec<u8>, Vec<File>) = free.take(n).unzip();
+        (locked.0.len() == n).then_some(locked)
     })
     .await
 }
@@ -341,7 +341,7 @@ fn script(name: &str, args: &[&str]) -> Command {
     command
 }
 
-async fn run(args: &[&str]) {
+async fn run_lab_sh(args: &[&str]) {
     let output = lab_sh(args).output().await.expect("lab.sh starts");
     let status: ExitStatus = output.status;
     assert!(status.success(), "lab.sh {}: {status}\n{}", args.join(" "), stderr(&output));

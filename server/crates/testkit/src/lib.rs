@@ -7,8 +7,8 @@ pub mod app;
 pub mod etcd;
 pub mod host_ca;
 pub mod lab;
+pub mod oidc_provider;
 pub mod pki;
-pub mod provider;
 #[cfg(feature = "s3")]
 pub mod s3;
 pub mod until;

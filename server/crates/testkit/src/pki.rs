@@ -11,7 +11,7 @@ pub struct Pki {
 }
 
 /// A certificate with its key, both in PEM.
-pub struct Pair {
+pub struct PemPair {
     /// The certificate.
     pub certificate: String,
     /// Its private key.
@@ -46,12 +46,12 @@ impl Pki {
     ///
     /// # Panics
     /// When a name is none.
-    pub fn member(&self, names: &[&str]) -> Pair {
+    pub fn member(&self, names: &[&str]) -> PemPair {
         self.sign(member_params(names))
     }
 
     /// A member certificate that expired in 2020.
-    pub fn expired_member(&self, names: &[&str]) -> Pair {
+    pub fn expired_member(&self, names: &[&str]) -> PemPair {
         let mut params = member_params(names);
         params.not_after = rcgen::date_time_ymd(2020, 1, 1);
         self.sign(params)
@@ -61,16 +61,16 @@ impl Pki {
     ///
     /// # Panics
     /// When the machine has no randomness.
-    pub fn client(&self, name: &str) -> Pair {
+    pub fn client(&self, name: &str) -> PemPair {
         let mut params = params(name, &[]);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         self.sign(params)
     }
 
-    fn sign(&self, params: CertificateParams) -> Pair {
+    fn sign(&self, params: CertificateParams) -> PemPair {
         let key = KeyPair::generate().expect("a key");
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate").pem();
-        Pair { certificate, key: key.serialize_pem() }
+        PemPair { certificate, key: key.serialize_pem() }
     }
 }
 

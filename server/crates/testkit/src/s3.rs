@@ -1,7 +1,7 @@
 //! A real S3 server, and a wire to it that can be cut. Invariant: the server checks signatures and keeps real files; the wire cuts after
 //! so many bytes, exactly, whatever the client is doing then.
 
-use crate::pki::Pair;
+use crate::pki::PemPair;
 use hyper::{
     Method, Request, Response, StatusCode,
     body::Incoming,
@@ -36,9 +36,9 @@ use tokio_rustls::{
 };
 
 /// The access key that every server knows, its secret half, and the one bucket.
-pub const ID: &str = "AKQUORATE";
+pub const ACCESS_KEY_ID: &str = "AKQUORATE";
 /// See [`ID`].
-pub const SECRET: &str = "a-secret-that-is-not-told";
+pub const SECRET_ACCESS_KEY: &str = "a-secret-that-is-not-told";
 /// See [`ID`].
 pub const BUCKET: &str = "snapshots";
 
@@ -46,7 +46,7 @@ pub const BUCKET: &str = "snapshots";
 #[derive(Default)]
 pub struct Requirements {
     /// Serve TLS with this certificate.
-    pub tls: Option<Pair>,
+    pub tls: Option<PemPair>,
     /// Every request needs this session token.
     pub session_token: Option<&'static str>,
     /// Uploads need a checksum header, as in a bucket with Object Lock retention.
@@ -65,7 +65,7 @@ impl Requirements {
     }
 }
 
-fn acceptor(pair: &Pair) -> TlsAcceptor {
+fn acceptor(pair: &PemPair) -> TlsAcceptor {
     let certificate = CertificateDer::from_pem_slice(pair.certificate.as_bytes()).expect("a certificate");
     let key = PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).expect("a key");
     let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
@@ -92,7 +92,7 @@ impl Server {
         let root = tempfile::tempdir().expect("a root");
         std::fs::create_dir(root.path().join(BUCKET)).expect("a bucket");
         let mut service = S3ServiceBuilder::new(s3s_fs::FileSystem::new(root.path()).expect("a file system"));
-        service.set_auth(SimpleAuth::from_single(ID, SECRET));
+        service.set_auth(SimpleAuth::from_single(ACCESS_KEY_ID, SECRET_ACCESS_KEY));
         let (store, tls) = (service.build(), requirements.tls.as_ref().map(acceptor));
         let requirements = Arc::new(requirements);
         let service = service_fn(move |request: Request<Incoming>| {
@@ -132,15 +132,15 @@ impl Server {
     }
 
     /// Parts of uploads that are neither completed nor aborted.
-    pub fn parts(&self) -> usize {
-        files(self.root.path()).iter().filter(|name| name.contains(".part-")).count()
+    pub fn pending_parts(&self) -> usize {
+        file_names(self.root.path()).iter().filter(|name| name.contains(".part-")).count()
     }
 }
 
 /// What lies in a folder.
-fn files(path: &std::path::Path) -> Vec<String> {
-    let found = std::fs::read_dir(path).expect("the folder");
-    found.map(|file| file.expect("a file").file_name().to_string_lossy().into_owned()).collect()
+fn file_names(path: &std::path::Path) -> Vec<String> {
+    let entries = std::fs::read_dir(path).expect("the folder");
+    entries.map(|file| file.expect("a file").file_name().to_string_lossy().into_owned()).collect()
 }
 
 impl Drop for Server {
@@ -150,65 +150,65 @@ impl Drop for Server {
 }
 
 /// A wire to a server, which lets so many bytes of the client through and then cuts all its connections.
-pub struct Wire {
+pub struct CuttingProxy {
     /// Where it begins.
     pub address: SocketAddr,
-    left: Arc<AtomicI64>,
+    remaining: Arc<AtomicI64>,
     task: JoinHandle<()>,
 }
 
-impl Wire {
+impl CuttingProxy {
     /// After the cut it is whole again if `heals`, else nothing passes any more.
-    pub async fn to(server: SocketAddr, bytes: i64, heals: bool) -> Self {
-        Self::at(SocketAddr::from(([127, 0, 0, 1], 0)), server, bytes, heals).await
+    pub async fn start(server: SocketAddr, bytes: i64, recovers: bool) -> Self {
+        Self::start_at(SocketAddr::from(([127, 0, 0, 1], 0)), server, bytes, recovers).await
     }
 
     /// The same, at an address that another wire had.
-    pub async fn at(address: SocketAddr, server: SocketAddr, bytes: i64, heals: bool) -> Self {
+    pub async fn start_at(address: SocketAddr, server: SocketAddr, bytes: i64, recovers: bool) -> Self {
         let listener = TcpListener::bind(address).await.expect("a port");
         let address = listener.local_addr().expect("its address");
-        let left = Arc::new(AtomicI64::new(bytes));
-        let counter = Arc::clone(&left);
+        let remaining = Arc::new(AtomicI64::new(bytes));
+        let counter = Arc::clone(&remaining);
         let task = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                if counter.load(Ordering::SeqCst) > 0 || heals {
-                    tokio::spawn(carry(client, server, Arc::clone(&counter), heals));
+                if counter.load(Ordering::SeqCst) > 0 || recovers {
+                    tokio::spawn(forward(client, server, Arc::clone(&counter), recovers));
                 }
             }
         });
-        Self { address, left, task }
+        Self { address, remaining, task }
     }
 
     /// Whether so many bytes went through.
     pub fn was_cut(&self) -> bool {
-        self.left.load(Ordering::SeqCst) <= 0
+        self.remaining.load(Ordering::SeqCst) <= 0
     }
 }
 
-impl Drop for Wire {
+impl Drop for CuttingProxy {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
 /// Both directions of one connection until either ends or the cut comes.
-async fn carry(client: TcpStream, server: SocketAddr, left: Arc<AtomicI64>, heals: bool) {
+async fn forward(client: TcpStream, server: SocketAddr, remaining: Arc<AtomicI64>, recovers: bool) {
     let Ok(server) = TcpStream::connect(server).await else { return };
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = server.into_split();
-    let up = async {
+    let upstream = async {
         let mut buffer = vec![0; 16 * 1024];
         while let Ok(read @ 1..) = from_client.read(&mut buffer).await {
-            let before = left.fetch_sub(read as i64, Ordering::SeqCst);
+            let before = remaining.fetch_sub(read as i64, Ordering::SeqCst);
             // A wire that heals cuts the one connection that meets the end.
-            let cut = before <= read as i64 && (before > 0 || !heals);
+            let cut = before <= read as i64 && (before > 0 || !recovers);
             if cut || to_server.write_all(&buffer[..read]).await.is_err() {
                 return;
             }
         }
     };
     tokio::select! {
-        () = up => {}
+        () = upstream => {}
         _ = tokio::io::copy(&mut from_server, &mut to_client) => {}
     }
 }

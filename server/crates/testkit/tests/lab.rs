@@ -8,10 +8,10 @@ mod lab {
     use std::time::Duration;
     use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
 
-    const SOON: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
 
     /// Whether sshd greets: a frozen host still takes connections, but says nothing.
-    async fn greets(host: &LabHost, deadline: Duration) -> bool {
+    async fn sends_ssh_banner(host: &LabHost, deadline: Duration) -> bool {
         let greeting = async {
             let mut stream = TcpStream::connect((host.address.as_str(), 22)).await.ok()?;
             let mut start = [0; 4];
@@ -22,8 +22,8 @@ mod lab {
     }
 
     /// With a short deadline, for polling and for hosts that must be silent. A healthy sshd can take longer under load.
-    async fn answers(host: &LabHost) -> bool {
-        greets(host, Duration::from_secs(1)).await
+    async fn responds_quickly(host: &LabHost) -> bool {
+        sends_ssh_banner(host, Duration::from_secs(1)).await
     }
 
     async fn pings(lab: &Lab, from: &LabHost, to: &LabHost) -> bool {
@@ -31,7 +31,7 @@ mod lab {
     }
 
     #[tokio::test]
-    async fn leases_do_not_share_hosts_and_are_as_new() {
+    async fn leases_are_exclusive_and_start_wiped() {
         let (first, second) = (Lab::lease(1).await, Lab::lease(1).await);
         let used = first.hosts()[0].clone();
         assert_ne!(used, second.hosts()[0]);
@@ -43,46 +43,52 @@ mod lab {
         let all = Lab::lease(2).await;
         for host in all.hosts() {
             assert!(!all.try_exec(host, "test -e /root/trace").await.status.success(), "{} is not new", host.name);
-            assert!(greets(host, SOON).await, "{} is off", host.name);
+            assert!(sends_ssh_banner(host, TIMEOUT).await, "{} is off", host.name);
             assert!(*host != used || all.host_keys(host) != keys);
         }
     }
 
     #[tokio::test]
-    async fn each_fault_is_what_it_says_and_can_be_undone() {
+    async fn each_fault_takes_effect_and_can_be_reverted() {
         let lab = Lab::lease(2).await;
-        let [one, two] = lab.hosts() else { unreachable!("two hosts were leased") };
+        let [host, other] = lab.hosts() else { unreachable!("two hosts were leased") };
 
-        lab.partition(one, &[two]).await;
-        assert!(!pings(&lab, two, one).await && greets(one, SOON).await, "partitioned from the other, not from here");
-        lab.heal(one).await;
-        until(SOON, "the partition to heal", async || pings(&lab, two, one).await).await;
-
-        lab.unplug(one).await;
-        assert!(!answers(one).await && lab.exec(one, "hostname").await.trim() == one.name, "cut off, but running");
-        lab.heal(one).await;
-        until(SOON, "the cable", async || answers(one).await).await;
-
-        lab.pause(one).await;
-        assert!(!answers(one).await, "a frozen host answered");
-        lab.resume(one).await;
-        until(SOON, "the frozen host", async || answers(one).await).await;
-
-        lab.exec(one, "touch /root/kept").await;
-        lab.kill(one).await;
-        assert!(!answers(one).await, "powered off, but it answers");
-        lab.start(one).await;
+        lab.partition(host, &[other]).await;
         assert!(
-            greets(one, SOON).await && lab.try_exec(one, "test -e /root/kept").await.status.success(),
+            !pings(&lab, other, host).await && sends_ssh_banner(host, TIMEOUT).await,
+            "partitioned from the other, not from here"
+        );
+        lab.heal(host).await;
+        until(TIMEOUT, "the partition to heal", async || pings(&lab, other, host).await).await;
+
+        lab.unplug(host).await;
+        assert!(
+            !responds_quickly(host).await && lab.exec(host, "hostname").await.trim() == host.name,
+            "cut off, but running"
+        );
+        lab.heal(host).await;
+        until(TIMEOUT, "the cable", async || responds_quickly(host).await).await;
+
+        lab.pause(host).await;
+        assert!(!responds_quickly(host).await, "a frozen host answered");
+        lab.resume(host).await;
+        until(TIMEOUT, "the frozen host", async || responds_quickly(host).await).await;
+
+        lab.exec(host, "touch /root/kept").await;
+        lab.kill(host).await;
+        assert!(!responds_quickly(host).await, "powered off, but it answers");
+        lab.start(host).await;
+        assert!(
+            sends_ssh_banner(host, TIMEOUT).await && lab.try_exec(host, "test -e /root/kept").await.status.success(),
             "the disk is lost"
         );
 
-        lab.wipe(one).await;
-        assert!(!lab.try_exec(one, "test -e /root/kept").await.status.success(), "a wiped host has its old disk");
+        lab.wipe(host).await;
+        assert!(!lab.try_exec(host, "test -e /root/kept").await.status.success(), "a wiped host has its old disk");
     }
 
     #[tokio::test]
-    async fn a_replaced_program_is_what_the_host_runs() {
+    async fn fake_program_replaces_the_real_one() {
         let lab = Lab::lease(1).await;
         let host = &lab.hosts()[0];
         lab.fake_program(host, "getenforce", "echo Enforcing").await;

@@ -1,7 +1,7 @@
 //! Changes of keys. Invariant: each names the revision that its author saw, so sending one twice changes nothing twice and
 //! no `Idempotency-Key` is needed; a lost race answers 409 with what is there now.
 
-use super::written;
+use super::parse_key;
 use crate::{
     api::{
         caller::{Body, Caller, Id, Ids, Params},
@@ -18,8 +18,8 @@ use http::StatusCode;
 use quorate_core::{keys::MovePermit, permit::act};
 use quorate_domain::{
     ClusterId, KeyUndoId, Scope,
-    keys::{DeleteKey, EditAnswer, EditOutcome, Key, KeyUndo, MergeQuery, Merged, MoveKey, PutKey, RestoreKey},
-    wide::Wide,
+    json_u64::JsonU64,
+    keys::{DeleteKey, EditOutcome, EditResult, Key, KeyUndo, MergeQuery, MergeResult, MoveKey, PutKey, RestoreKey},
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -32,15 +32,15 @@ pub struct DeleteQuery {
     #[param(value_type = Key)]
     pub key: String,
     /// The expected `mod_revision` of the key.
-    pub seen: Wide,
+    pub seen: JsonU64,
 }
 
-fn edited(answer: EditAnswer) -> Response {
-    let status = match answer.outcome {
+fn edit_response(result: EditResult) -> Response {
+    let status = match result.outcome {
         EditOutcome::Done => StatusCode::OK,
-        EditOutcome::Lost => StatusCode::CONFLICT,
+        EditOutcome::Conflict => StatusCode::CONFLICT,
     };
-    (status, Json(answer)).into_response()
+    (status, Json(result)).into_response()
 }
 
 /// Write a key
@@ -49,8 +49,8 @@ fn edited(answer: EditAnswer) -> Response {
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/keys/value", tag = "keys", params(("id" = ClusterId, Path)),
     request_body(content = PutKey, example = json!({"key": "/app/mode", "value": "active", "seen": "0"})),
     responses(
-        (status = 200, body = EditAnswer),
-        (status = 409, body = EditAnswer,
+        (status = 200, body = EditResult),
+        (status = 409, body = EditResult,
             description = "Compare-and-swap conflict. Nothing was changed. `theirs` contains the current value."),
     ))]
 pub async fn put_key(
@@ -60,7 +60,7 @@ pub async fn put_key(
     Body(put): Body<PutKey>,
 ) -> Result<Response, ApiProblem> {
     let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Keys(id, put.key.0.clone())).await?;
-    Ok(edited(state.console.keys.put_key(&permit, &put).await?))
+    Ok(edit_response(state.console.keys.put_key(&permit, &put).await?))
 }
 
 /// Delete a key
@@ -68,8 +68,8 @@ pub async fn put_key(
 /// The key is deleted only if its `mod_revision` equals `seen`.
 #[utoipa::path(delete, path = "/api/v1/clusters/{id}/keys/value", tag = "keys",
     params(("id" = ClusterId, Path), DeleteQuery), responses(
-        (status = 200, body = EditAnswer),
-        (status = 409, body = EditAnswer,
+        (status = 200, body = EditResult),
+        (status = 409, body = EditResult,
             description = "Compare-and-swap conflict. Nothing was changed. `theirs` contains the current value."),
     ))]
 pub async fn delete_key(
@@ -78,9 +78,9 @@ pub async fn delete_key(
     Id(id): Id<ClusterId>,
     Params(query): Params<DeleteQuery>,
 ) -> Result<Response, ApiProblem> {
-    let delete = DeleteKey { key: written("key", &query.key)?, seen: query.seen };
+    let delete = DeleteKey { key: parse_key("key", &query.key)?, expected_revision: query.seen };
     let permit = state.console.auth.permit::<act::DeleteKeys>(&caller.0, Scope::Keys(id, delete.key.0.clone())).await?;
-    Ok(edited(state.console.keys.delete_key(&permit, &delete).await?))
+    Ok(edit_response(state.console.keys.delete_key(&permit, &delete).await?))
 }
 
 /// Merge two edits of a value
@@ -88,13 +88,13 @@ pub async fn delete_key(
 /// Performs a line-based three-way merge, for example after a write conflict. No key is read or written. Use the result in
 /// your next write.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/merge", tag = "keys", params(("id" = ClusterId, Path)),
-    request_body = MergeQuery, responses((status = 200, body = Merged)))]
+    request_body = MergeQuery, responses((status = 200, body = MergeResult)))]
 pub async fn merge_key_values(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
     Body(query): Body<MergeQuery>,
-) -> Result<Json<Merged>, ApiProblem> {
+) -> Result<Json<MergeResult>, ApiProblem> {
     let permit = state.console.auth.permit::<act::ReadValues>(&caller.0, Scope::Cluster(id)).await?;
     Ok(Json(state.console.keys.merge_values(&permit, &query).await?))
 }
@@ -104,32 +104,32 @@ pub async fn merge_key_values(
 /// Runs in one transaction. Set `keep` to copy the key. The new key is attached to the same lease.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/move", tag = "keys", params(("id" = ClusterId, Path)),
     request_body = MoveKey, responses(
-        (status = 200, body = EditAnswer),
-        (status = 409, body = EditAnswer,
+        (status = 200, body = EditResult),
+        (status = 409, body = EditResult,
             description = "Compare-and-swap conflict. Nothing was changed. `theirs` contains the current value."),
     ))]
 pub async fn move_key(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
-    Body(asked): Body<MoveKey>,
+    Body(request): Body<MoveKey>,
 ) -> Result<Response, ApiProblem> {
     let console = &state.console;
-    let there = Scope::Keys(id.clone(), asked.from.0.clone());
-    let from = if asked.keep {
-        MovePermit::Copy(console.auth.permit(&caller.0, there).await?)
+    let source_scope = Scope::Keys(id.clone(), request.from.0.clone());
+    let from = if request.keep {
+        MovePermit::Copy(console.auth.permit(&caller.0, source_scope).await?)
     } else {
-        MovePermit::Rename(console.auth.permit(&caller.0, there).await?)
+        MovePermit::Rename(console.auth.permit(&caller.0, source_scope).await?)
     };
-    let to = console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Keys(id, asked.to.0.clone())).await?;
-    Ok(edited(console.keys.move_key(&from, &to, &asked).await?))
+    let to = console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Keys(id, request.to.0.clone())).await?;
+    Ok(edit_response(console.keys.move_key(&from, &to, &request).await?))
 }
 
 /// Restore a key to an earlier revision
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/restore", tag = "keys", params(("id" = ClusterId, Path)),
     request_body = RestoreKey, responses(
-        (status = 200, body = EditAnswer),
-        (status = 409, body = EditAnswer,
+        (status = 200, body = EditResult),
+        (status = 409, body = EditResult,
             description = "Compare-and-swap conflict. Nothing was changed. `theirs` contains the current value."),
     ))]
 pub async fn restore_key(
@@ -139,7 +139,7 @@ pub async fn restore_key(
     Body(restore): Body<RestoreKey>,
 ) -> Result<Response, ApiProblem> {
     let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Keys(id, restore.key.0.clone())).await?;
-    Ok(edited(state.console.keys.restore_key(&permit, &restore).await?))
+    Ok(edit_response(state.console.keys.restore_key(&permit, &restore).await?))
 }
 
 /// List key changes that can be undone
@@ -161,8 +161,8 @@ pub async fn list_key_undos(
 /// Succeeds only if the key has not been modified since the change.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/undos/{undo}", tag = "keys",
     params(("id" = ClusterId, Path), ("undo" = KeyUndoId, Path)), responses(
-        (status = 200, body = EditAnswer),
-        (status = 409, body = EditAnswer,
+        (status = 200, body = EditResult),
+        (status = 409, body = EditResult,
             description = "The key was modified after this change. Nothing was changed. `theirs` contains the current value."),
     ))]
 pub async fn undo_key_edit(
@@ -171,5 +171,5 @@ pub async fn undo_key_edit(
     Ids(id, undo): Ids<ClusterId, KeyUndoId>,
 ) -> Result<Response, ApiProblem> {
     let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(edited(state.console.keys.undo_edit(&permit, &undo).await?))
+    Ok(edit_response(state.console.keys.undo_edit(&permit, &undo).await?))
 }

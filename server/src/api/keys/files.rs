@@ -2,14 +2,14 @@
 //! out at one revision, which its headers name, and in to its end or not at all; masked values are left out unless `reveal`
 //! is given, which is an audit row. The import itself is an operation.
 
-use super::written;
+use super::parse_key;
 use crate::{
     api::{
         caller::{Body, Caller, Id, Ids, Params},
         problem::ApiProblem,
     },
     state::AppState,
-    transfers::files::{DownloadQuery, UploadQuery, downloaded, exported, kept},
+    transfers::files::{DownloadQuery, UploadQuery, download_response, export_response, store_upload},
 };
 use axum::{Json, body::Body as RawBody, extract::State, response::Response};
 use http::StatusCode;
@@ -19,8 +19,8 @@ use quorate_core::{
 };
 use quorate_domain::{
     ClusterId, KeyFileId, Problem, Scope,
+    json_u64::JsonU64,
     keys::{ComparePage, CompareQuery, CompareValueQuery, ImportPreview, Key, KeyFile, PreviewQuery, ValueDiff},
-    wide::Wide,
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -28,7 +28,7 @@ use utoipa::IntoParams;
 /// What is exported.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct ExportedQuery {
+pub struct ExportParams {
     /// Key prefix. Default: all keys.
     #[serde(default)]
     #[param(value_type = Option<Key>)]
@@ -37,22 +37,22 @@ pub struct ExportedQuery {
     #[param(value_type = Option<String>)]
     pub format: Option<String>,
     /// Revision to export. Default: the current revision.
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
     /// Include masked values. Recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
 }
 
-impl ExportedQuery {
+impl ExportParams {
     /// What it asks for.
     ///
     /// # Errors
     /// `Invalid` at `prefix` or `format`.
-    pub fn read(self) -> Result<ExportQuery, Problem> {
+    pub fn into_export_query(self) -> Result<ExportQuery, Problem> {
         let Self { prefix, format, revision, reveal } = self;
         let format = format.as_deref().unwrap_or("ndjson").parse::<FileFormat>();
-        let format = format.map_err(|unknown| Problem::field("format", unknown.to_string()))?;
-        Ok(ExportQuery { prefix: written("prefix", &prefix)?, exact: false, revision, format, reveal })
+        let format = format.map_err(|error| Problem::field("format", error.to_string()))?;
+        Ok(ExportQuery { prefix: parse_key("prefix", &prefix)?, exact: false, revision, format, reveal })
     }
 }
 
@@ -61,16 +61,16 @@ impl ExportedQuery {
 /// Streams the keys and values under a prefix at a single revision. `Quorate-Revision` is that revision, `Quorate-Keys` is
 /// the number of exported keys, and `Quorate-Left-Out` is the number of keys omitted because their values are masked.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/export", tag = "keys",
-    params(("id" = ClusterId, Path), ExportedQuery),
+    params(("id" = ClusterId, Path), ExportParams),
     responses((status = 200, body = [u8], content_type = "application/x-ndjson",
         headers(("Quorate-Revision" = String), ("Quorate-Keys" = String), ("Quorate-Left-Out" = String)))))]
 pub async fn export_keys(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
-    Params(query): Params<ExportedQuery>,
+    Params(query): Params<ExportParams>,
 ) -> Result<Response, ApiProblem> {
-    exported(&state, &caller.0, id, &query.read()?).await
+    export_response(&state, &caller.0, id, &query.into_export_query()?).await
 }
 
 /// A key of a kept file.
@@ -97,7 +97,7 @@ pub async fn upload_key_file(
     Params(query): Params<UploadQuery>,
     body: RawBody,
 ) -> Result<(StatusCode, Json<KeyFile>), ApiProblem> {
-    Ok((StatusCode::CREATED, Json(kept(&state, &caller.0, id, &query, body).await?)))
+    Ok((StatusCode::CREATED, Json(store_upload(&state, &caller.0, id, &query, body).await?)))
 }
 
 /// List stored key files
@@ -128,7 +128,7 @@ pub async fn get_key_file(
     Ids(id, file): Ids<ClusterId, KeyFileId>,
     Params(query): Params<DownloadQuery>,
 ) -> Result<Response, ApiProblem> {
-    downloaded(&state, &caller.0, id, &file, &query).await
+    download_response(&state, &caller.0, id, &file, &query).await
 }
 
 /// Delete a key file
@@ -142,7 +142,7 @@ pub async fn drop_key_file(
     Ids(id, file): Ids<ClusterId, KeyFileId>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
-    state.console.keys.drop_key_file(&permit, &file).await?;
+    state.console.keys.delete_key_file(&permit, &file).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -189,12 +189,12 @@ pub async fn compare_keys(
     Id(id): Id<ClusterId>,
     Body(query): Body<CompareQuery>,
 ) -> Result<Json<ComparePage>, ApiProblem> {
-    let (other, prefix) = query.there(&id);
-    let there = Scope::Keys(other.clone(), prefix.0.clone());
-    let there = state.console.auth.permit::<act::ReadValues>(&caller.0, there).await?;
-    let here = Scope::Keys(id.clone(), query.prefix.0.clone());
-    let here = state.console.auth.permit::<act::ReadValues>(&caller.0, here).await?;
-    Ok(Json(state.console.keys.compare_keys(&here, &there, &query).await?))
+    let (other, prefix) = query.other_side(&id);
+    let other_side = Scope::Keys(other.clone(), prefix.0.clone());
+    let other_side = state.console.auth.permit::<act::ReadValues>(&caller.0, other_side).await?;
+    let this_side = Scope::Keys(id.clone(), query.prefix.0.clone());
+    let this_side = state.console.auth.permit::<act::ReadValues>(&caller.0, this_side).await?;
+    Ok(Json(state.console.keys.compare_keys(&this_side, &other_side, &query).await?))
 }
 
 /// Compare two values
@@ -208,10 +208,10 @@ pub async fn compare_key_values(
     Id(id): Id<ClusterId>,
     Body(query): Body<CompareValueQuery>,
 ) -> Result<Json<ValueDiff>, ApiProblem> {
-    let (other, key) = query.there(&id);
-    let there = Scope::Keys(other.clone(), key.0.clone());
-    let there = state.console.auth.permit::<act::ReadValues>(&caller.0, there).await?;
-    let here = Scope::Keys(id.clone(), query.key.0.clone());
-    let here = state.console.auth.permit::<act::ReadValues>(&caller.0, here).await?;
-    Ok(Json(state.console.keys.compare_values(&here, &there, &query).await?))
+    let (other, key) = query.other_side(&id);
+    let other_side = Scope::Keys(other.clone(), key.0.clone());
+    let other_side = state.console.auth.permit::<act::ReadValues>(&caller.0, other_side).await?;
+    let this_side = Scope::Keys(id.clone(), query.key.0.clone());
+    let this_side = state.console.auth.permit::<act::ReadValues>(&caller.0, this_side).await?;
+    Ok(Json(state.console.keys.compare_values(&this_side, &other_side, &query).await?))
 }

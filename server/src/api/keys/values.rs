@@ -1,7 +1,7 @@
 //! `/api/v1/clusters/{id}/keys/value` and what a value was. Invariant: whoever asks may read values of that very key; a masked
 //! value leaves only with `reveal`, which is an audit row.
 
-use super::written;
+use super::parse_key;
 use crate::{
     api::{
         caller::{Caller, Id, Params},
@@ -9,7 +9,7 @@ use crate::{
     },
     events,
     state::AppState,
-    transfers::keys::{attachment, tag},
+    transfers::keys::{attachment, value_etag},
 };
 use axum::{
     Json,
@@ -20,8 +20,10 @@ use http::{HeaderMap, StatusCode, header};
 use quorate_core::permit::{Permit, act};
 use quorate_domain::{
     ClusterId, Problem, Scope,
-    keys::{DiffQuery, EveryMember, Form, HistoryPage, HistoryQuery, Key, ValueDiff, ValueQuery, ValueView},
-    wide::Wide,
+    json_u64::JsonU64,
+    keys::{
+        DiffQuery, HistoryPage, HistoryQuery, Key, ReplicationCheck, ValueDiff, ValueFormat, ValueQuery, ValueView,
+    },
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -29,14 +31,14 @@ use utoipa::IntoParams;
 /// Which value, and how it is shown.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct ShownQuery {
+pub struct FormattedValueQuery {
     /// The key.
     #[param(value_type = Key)]
     pub key: String,
     /// Revision to read. Default: the current revision.
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
     /// Display format. Default: detected automatically.
-    pub form: Option<Form>,
+    pub form: Option<ValueFormat>,
     /// Return the full value without truncation.
     #[serde(default)]
     pub all: bool,
@@ -53,7 +55,7 @@ pub struct RawQuery {
     #[param(value_type = Key)]
     pub key: String,
     /// Revision to read. Default: the current revision.
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
     /// Reveal a masked value. Recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
@@ -67,9 +69,9 @@ pub struct ChangesQuery {
     #[param(value_type = Key)]
     pub key: String,
     /// Return changes before this revision. Default: the most recent changes.
-    pub before: Option<Wide>,
+    pub before: Option<JsonU64>,
     /// Page size, at most 200.
-    #[serde(default = "page")]
+    #[serde(default = "default_page_size")]
     pub limit: u32,
     /// Reveal masked values. Recorded in the audit log.
     #[serde(default)]
@@ -79,21 +81,21 @@ pub struct ChangesQuery {
     pub patient: bool,
 }
 
-fn page() -> u32 {
+fn default_page_size() -> u32 {
     50
 }
 
 /// Two revisions of a key.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct TwoQuery {
+pub struct RevisionPairQuery {
     /// The key.
     #[param(value_type = Key)]
     pub key: String,
     /// Revision to compare from.
-    pub from: Wide,
+    pub from: JsonU64,
     /// Revision to compare to. Default: the current revision.
-    pub to: Option<Wide>,
+    pub to: Option<JsonU64>,
     /// Compare masked values. Recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
@@ -102,13 +104,13 @@ pub struct TwoQuery {
 /// A key.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct OneQuery {
+pub struct SingleKeyQuery {
     /// The key.
     #[param(value_type = Key)]
     pub key: String,
 }
 
-async fn reader(
+async fn read_permit(
     state: &AppState,
     caller: &Caller,
     cluster: ClusterId,
@@ -121,16 +123,16 @@ async fn reader(
 ///
 /// Includes the key's metadata. For the raw bytes, use `/keys/value/raw`.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/value", tag = "keys",
-    params(("id" = ClusterId, Path), ShownQuery), responses((status = 200, body = ValueView)))]
+    params(("id" = ClusterId, Path), FormattedValueQuery), responses((status = 200, body = ValueView)))]
 pub async fn get_key_value(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
-    Params(query): Params<ShownQuery>,
+    Params(query): Params<FormattedValueQuery>,
 ) -> Result<Json<ValueView>, ApiProblem> {
-    let ShownQuery { key, revision, form, all, reveal } = query;
-    let query = ValueQuery { key: written("key", &key)?, revision, form, all, reveal };
-    let permit = reader(&state, &caller, id, &query.key).await?;
+    let FormattedValueQuery { key, revision, form, all, reveal } = query;
+    let query = ValueQuery { key: parse_key("key", &key)?, revision, form, all, reveal };
+    let permit = read_permit(&state, &caller, id, &query.key).await?;
     Ok(Json(state.console.keys.value(&permit, &query).await?))
 }
 
@@ -155,11 +157,11 @@ pub async fn get_key_value_raw(
     Params(query): Params<RawQuery>,
 ) -> Result<Response, ApiProblem> {
     let RawQuery { key, revision, reveal } = query;
-    let mut query = ValueQuery { key: written("key", &key)?, revision, form: None, all: false, reveal: false };
-    let permit = reader(&state, &caller, id, &query.key).await?;
-    let (written_at, read_at) = state.console.keys.value_written(&permit, &query).await?;
-    let tag = tag(written_at);
-    if headers.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == tag.as_bytes()) {
+    let mut query = ValueQuery { key: parse_key("key", &key)?, revision, form: None, all: false, reveal: false };
+    let permit = read_permit(&state, &caller, id, &query.key).await?;
+    let (written_at, read_at) = state.console.keys.value_revisions(&permit, &query).await?;
+    let tag = value_etag(written_at);
+    if headers.get(header::IF_NONE_MATCH).is_some_and(|client_tag| client_tag.as_bytes() == tag.as_bytes()) {
         return Ok((StatusCode::NOT_MODIFIED, [(header::ETAG, tag)]).into_response());
     }
     // Of the revision that the tag is of, whatever was written since.
@@ -180,8 +182,8 @@ pub async fn get_key_history(
     Params(query): Params<ChangesQuery>,
 ) -> Result<Json<HistoryPage>, ApiProblem> {
     let ChangesQuery { key, before, limit, reveal, patient } = query;
-    let query = HistoryQuery { key: written("key", &key)?, before, limit, reveal, patient };
-    let permit = reader(&state, &caller, id, &query.key).await?;
+    let query = HistoryQuery { key: parse_key("key", &key)?, before, limit, reveal, long_timeout: patient };
+    let permit = read_permit(&state, &caller, id, &query.key).await?;
     Ok(Json(state.console.keys.key_history(&permit, &query).await?))
 }
 
@@ -189,16 +191,16 @@ pub async fn get_key_history(
 ///
 /// Returns a line-based diff.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/diff", tag = "keys",
-    params(("id" = ClusterId, Path), TwoQuery), responses((status = 200, body = ValueDiff)))]
+    params(("id" = ClusterId, Path), RevisionPairQuery), responses((status = 200, body = ValueDiff)))]
 pub async fn get_key_diff(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
-    Params(query): Params<TwoQuery>,
+    Params(query): Params<RevisionPairQuery>,
 ) -> Result<Json<ValueDiff>, ApiProblem> {
-    let TwoQuery { key, from, to, reveal } = query;
-    let query = DiffQuery { key: written("key", &key)?, from, to, reveal };
-    let permit = reader(&state, &caller, id, &query.key).await?;
+    let RevisionPairQuery { key, from, to, reveal } = query;
+    let query = DiffQuery { key: parse_key("key", &key)?, from, to, reveal };
+    let permit = read_permit(&state, &caller, id, &query.key).await?;
     Ok(Json(state.console.keys.value_diff(&permit, &query).await?))
 }
 
@@ -207,19 +209,19 @@ pub async fn get_key_diff(
 /// Reads the key from each member separately. Returns each member's revision, size and checksum, and whether the members
 /// agree.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/every-member", tag = "keys",
-    params(("id" = ClusterId, Path), OneQuery), responses((status = 200, body = EveryMember)))]
+    params(("id" = ClusterId, Path), SingleKeyQuery), responses((status = 200, body = ReplicationCheck)))]
 pub async fn get_key_on_every_member(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
-    Params(query): Params<OneQuery>,
-) -> Result<Json<EveryMember>, ApiProblem> {
-    let key = written("key", &query.key)?;
+    Params(query): Params<SingleKeyQuery>,
+) -> Result<Json<ReplicationCheck>, ApiProblem> {
+    let key = parse_key("key", &query.key)?;
     if key.is_empty() {
         return Err(Problem::field("key", "A key is required").into());
     }
-    let permit = reader(&state, &caller, id, &key).await?;
-    Ok(Json(state.console.keys.every_member(&permit).await?))
+    let permit = read_permit(&state, &caller, id, &key).await?;
+    Ok(Json(state.console.keys.read_key_on_all_members(&permit).await?))
 }
 
 /// Which keys are watched.
@@ -245,5 +247,5 @@ pub async fn watch_keys(
     Id(id): Id<ClusterId>,
     Params(query): Params<WatchQuery>,
 ) -> Result<Response, ApiProblem> {
-    events::key_stream(&state, &caller, &headers, id, written("prefix", &query.prefix)?).await
+    events::key_stream(&state, &caller, &headers, id, parse_key("prefix", &query.prefix)?).await
 }

@@ -1,6 +1,6 @@
 //! `quorate user …`: what whoever has a shell on the console's machine does for people who are locked out.
 
-use super::{dir, run, run_with, words};
+use super::{run, run_with_stdin, stderr_text, temp_dir};
 use crate::support::PASSWORD;
 use quorate_domain::Timestamp;
 use quorate_store::{MasterKey, Store};
@@ -20,45 +20,52 @@ async fn confirm_factor(data_dir: &Path, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_shell_on_the_consoles_machine_is_the_way_back_in() {
-    let dir = dir();
+async fn user_commands_manage_and_recover_accounts() {
+    let dir = temp_dir();
     let user = |args: &[&str]| run(dir.path(), &[&["user"], args].concat());
     for (name, role) in [("anna", "admin"), ("otto", "viewer")] {
         let add = ["user", "add", "--name", name, "--role", role, "--password-stdin"];
-        assert!(run_with(dir.path(), &add, PASSWORD).status.success());
+        assert!(run_with_stdin(dir.path(), &add, PASSWORD).status.success());
     }
-    let ok = |args: &[&str]| {
+    let run_ok = |args: &[&str]| {
         let output = user(args);
-        assert!(output.status.success(), "{args:?}: {}", words(&output));
+        assert!(output.status.success(), "{args:?}: {}", stderr_text(&output));
         String::from_utf8(output.stdout).expect("text")
     };
-    let refused = |args: &[&str], why: &str| {
+    let assert_fails = |args: &[&str], expected_error: &str| {
         let output = user(args);
-        assert!(!output.status.success() && words(&output).contains(why), "{args:?}: {}", words(&output));
+        assert!(
+            !output.status.success() && stderr_text(&output).contains(expected_error),
+            "{args:?}: {}",
+            stderr_text(&output)
+        );
     };
-    refused(&["set-role", "anna", "viewer"], "only admin");
-    refused(&["disable", "anna"], "only admin");
-    ok(&["set-role", "otto", "admin"]);
-    ok(&["disable", "anna"]);
-    assert!(ok(&["list"]).contains("anna\tadmin\t-\t-\tdisabled"));
-    ok(&["enable", "anna"]);
-    assert!(ok(&["list"]).contains("anna\tadmin\t-\t-\tactive"));
-    refused(&["reset-totp", "anna"], "has not set up two-factor authentication");
-    refused(&["reset-totp", "eve"], "eve");
+    assert_fails(&["set-role", "anna", "viewer"], "only admin");
+    assert_fails(&["disable", "anna"], "only admin");
+    run_ok(&["set-role", "otto", "admin"]);
+    run_ok(&["disable", "anna"]);
+    assert!(run_ok(&["list"]).contains("anna\tadmin\t-\t-\tdisabled"));
+    run_ok(&["enable", "anna"]);
+    assert!(run_ok(&["list"]).contains("anna\tadmin\t-\t-\tactive"));
+    assert_fails(&["reset-totp", "anna"], "has not set up two-factor authentication");
+    assert_fails(&["reset-totp", "eve"], "eve");
     confirm_factor(dir.path(), "anna").await;
-    assert!(ok(&["list"]).contains("anna\tadmin\t-\ttotp\tactive"));
-    ok(&["reset-totp", "anna"]);
-    assert!(ok(&["list"]).contains("anna\tadmin\t-\t-\tactive"), "whoever lost the device makes another one");
-    refused(&["set-cluster-role", "otto", "nowhere", "none"], "nowhere");
-    ok(&["require-totp", "admins"]);
-    ok(&["unlock", "otto"]);
-    refused(&["unlock", "eve"], "eve");
-    ok(&["end-sessions", "otto"]);
-    assert_eq!(ok(&["sessions"]), "");
-    ok(&["add-service", "bot", "operator"]);
-    assert!(ok(&["list"]).contains("bot\toperator\t-\t-\tactive\tservice"));
-    refused(&["passwd", "--name", "bot", "--password-stdin"], "service account");
-    let again =
-        run_with(dir.path(), &["user", "set-password", "--name", "anna", "--password-stdin"], "river glass mint oak");
-    assert!(again.status.success(), "{}", words(&again));
+    assert!(run_ok(&["list"]).contains("anna\tadmin\t-\ttotp\tactive"));
+    run_ok(&["reset-totp", "anna"]);
+    assert!(run_ok(&["list"]).contains("anna\tadmin\t-\t-\tactive"), "whoever lost the device makes another one");
+    assert_fails(&["set-cluster-role", "otto", "nowhere", "none"], "nowhere");
+    run_ok(&["require-totp", "admins"]);
+    run_ok(&["unlock", "otto"]);
+    assert_fails(&["unlock", "eve"], "eve");
+    run_ok(&["end-sessions", "otto"]);
+    assert_eq!(run_ok(&["sessions"]), "");
+    run_ok(&["add-service", "bot", "operator"]);
+    assert!(run_ok(&["list"]).contains("bot\toperator\t-\t-\tactive\tservice"));
+    assert_fails(&["passwd", "--name", "bot", "--password-stdin"], "service account");
+    let password_set = run_with_stdin(
+        dir.path(),
+        &["user", "set-password", "--name", "anna", "--password-stdin"],
+        "river glass mint oak",
+    );
+    assert!(password_set.status.success(), "{}", stderr_text(&password_set));
 }

@@ -1,12 +1,12 @@
 //! Opens the data directory that each release wrote (`end2end/release/record-data.mjs`) and uses everything in it.
 
 use super::releases;
-use crate::{second_factor::code, support::App};
+use crate::{second_factor::totp_code, support::App};
 use hmac::{Hmac, Mac};
 use quorate_core::clock::TestClock;
 use quorate_domain::Timestamp;
 use quorate_testkit::{
-    etcd::{PATIENCE, VERSION, etcd_binary},
+    etcd::{SETTLE_TIMEOUT, VERSION, etcd_binary},
     until::until,
 };
 use reqwest::{Client, Method, StatusCode};
@@ -74,31 +74,33 @@ fn quorate(data_dir: &Path, arguments: &[&str]) -> String {
 }
 
 /// Later releases may add fields, but must not change or drop any.
-fn assert_contains(actual: &Value, expected: &Value, at: &str) {
+fn assert_contains(actual: &Value, expected: &Value, json_path: &str) {
     match (actual, expected) {
         (Value::Object(_), Value::Object(fields)) => {
-            fields.iter().for_each(|(name, field)| assert_contains(&actual[name], field, &format!("{at}.{name}")));
+            fields
+                .iter()
+                .for_each(|(name, field)| assert_contains(&actual[name], field, &format!("{json_path}.{name}")));
         }
         (Value::Array(actual), Value::Array(expected)) if actual.len() == expected.len() => {
             for (index, (actual, expected)) in actual.iter().zip(expected).enumerate() {
-                assert_contains(actual, expected, &format!("{at}[{index}]"));
+                assert_contains(actual, expected, &format!("{json_path}[{index}]"));
             }
         }
         // The setup command must still install the recorded key, and may install more forms of it afterwards.
-        (Value::String(actual), Value::String(expected)) if at == "/ssh-key.one_liner" => {
-            assert!(actual.starts_with(expected.as_str()), "{at}: {actual}");
+        (Value::String(actual), Value::String(expected)) if json_path == "/ssh-key.one_liner" => {
+            assert!(actual.starts_with(expected.as_str()), "{json_path}: {actual}");
         }
-        _ => assert_eq!(actual, expected, "{at}"),
+        _ => assert_eq!(actual, expected, "{json_path}"),
     }
 }
 
-struct Opened {
+struct ReleaseFixture {
     app: App,
     expected: Expected,
     scratch: TempDir,
 }
 
-impl Opened {
+impl ReleaseFixture {
     async fn new(release: &Path) -> Self {
         let mut expected: Expected = serde_json::from_slice(&fs::read(release.join("expected.json")).unwrap()).unwrap();
         let directory = tempfile::Builder::new().prefix("q").tempdir().unwrap();
@@ -190,9 +192,9 @@ impl Opened {
         let browser = self.app.browser();
         let step: Value = browser.log_in("operator", &self.expected.password).await.json().await.unwrap();
         assert_eq!(step, "code");
-        let code = code(&self.app, &self.expected.totp_key, 1);
+        let code = totp_code(&self.app, &self.expected.totp_key, 1);
         assert_eq!(browser.form("finish_login", &[("code", &code), ("next", "/")]).await.status(), StatusCode::OK);
-        assert_eq!(browser.who().await.as_deref(), Some("operator"));
+        assert_eq!(browser.user_name().await.as_deref(), Some("operator"));
     }
 
     /// Brings the recorded cluster back from the recorded snapshot.
@@ -210,7 +212,7 @@ impl Opened {
         let child = command.stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
         let path = format!("/clusters/{}", self.expected.cluster);
         let has_leader = async || !self.get(&path).await["leader"].is_null();
-        until(PATIENCE, "the cluster has a leader", has_leader).await;
+        until(SETTLE_TIMEOUT, "the cluster has a leader", has_leader).await;
         child
     }
 
@@ -220,12 +222,12 @@ impl Opened {
         let value = async |key: &str| self.download(&format!("{keys}/value/raw?key={key}")).await;
 
         self.post(&format!("/operations/{paused_import}/retry")).await;
-        self.app.done(&self.expected.token, paused_import).await;
+        self.app.wait_until_done(&self.expected.token, paused_import).await;
         assert_eq!(value("/imported/a").await, b"imported value");
 
         let (approver, approve) = (&self.expected.approver_token, format!("/approvals/{approval}/approve"));
         let started = self.call(approver, Method::POST, &approve, json!({"reason": "reviewed"})).await;
-        self.app.done(approver, started["operation"].as_str().unwrap()).await;
+        self.app.wait_until_done(approver, started["operation"].as_str().unwrap()).await;
         assert_eq!(self.get(&format!("{keys}?prefix=/old/")).await["entries"], json!([]));
 
         self.post(&format!("{keys}/undos/{}", self.expected.key_undo)).await;
@@ -255,16 +257,16 @@ impl Opened {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_data_directory_of_every_release_opens_intact() {
     for release in releases() {
-        let opened = Opened::new(&release).await;
-        opened.assert_records_unchanged().await;
-        opened.assert_metric_history_unchanged().await;
-        opened.assert_login_with_second_factor().await;
-        opened.assert_console_backup_restores();
-        let _etcd = opened.start_etcd().await;
-        opened.assert_pending_work_completes().await;
-        opened.assert_ca_issues_certificates().await;
-        opened.assert_webhook_delivers().await;
-        let verdict = opened.get(&format!("/audit/verify?anchor={}", opened.expected.audit_head)).await;
+        let fixture = ReleaseFixture::new(&release).await;
+        fixture.assert_records_unchanged().await;
+        fixture.assert_metric_history_unchanged().await;
+        fixture.assert_login_with_second_factor().await;
+        fixture.assert_console_backup_restores();
+        let _etcd = fixture.start_etcd().await;
+        fixture.assert_pending_work_completes().await;
+        fixture.assert_ca_issues_certificates().await;
+        fixture.assert_webhook_delivers().await;
+        let verdict = fixture.get(&format!("/audit/verify?anchor={}", fixture.expected.audit_head)).await;
         assert_eq!(verdict["finding"], "whole", "{verdict}");
     }
 }

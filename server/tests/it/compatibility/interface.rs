@@ -4,7 +4,7 @@
 
 use super::{openapi, releases};
 use crate::{
-    keys::Keys,
+    keys::ClusterFixture,
     support::{App, until},
 };
 use quorate_domain::Role;
@@ -36,7 +36,7 @@ const OTHER_ROUTES: [&str; 16] = [
 ];
 
 /// The differences that would break a program written against `released`.
-pub fn breaks(released: &Facts, current: &Facts) -> Vec<String> {
+pub fn breaking_changes(released: &Facts, current: &Facts) -> Vec<String> {
     let removed = released.difference(current).filter(|fact| !fact.contains(" requires "));
     let required = current
         .difference(released)
@@ -44,26 +44,26 @@ pub fn breaks(released: &Facts, current: &Facts) -> Vec<String> {
     removed.map(|fact| format!("removed: {fact}")).chain(required.map(|fact| format!("new: {fact}"))).collect()
 }
 
-fn command_line(at: &str, command: &clap::Command, facts: &mut Facts) {
-    facts.insert(at.to_owned());
+fn add_command_facts(command_path: &str, command: &clap::Command, facts: &mut Facts) {
+    facts.insert(command_path.to_owned());
     for argument in command.get_arguments() {
         let name = match argument.get_index() {
             Some(index) => format!("<argument {index}>"),
             None => format!("--{}", argument.get_long().unwrap()),
         };
-        let flag = format!("{at} {name}");
+        let flag = format!("{command_path} {name}");
         let takes_value = argument.get_action().takes_values();
         facts.insert(format!("{flag} takes {}", if takes_value { "a value" } else { "no value" }));
-        facts.extend(argument.get_short().map(|short| format!("{at} -{short}")));
+        facts.extend(argument.get_short().map(|short| format!("{command_path} -{short}")));
         facts.extend(argument.get_env().map(|variable| format!("{flag} reads {}", variable.display())));
         facts.extend(argument.get_default_values().iter().map(|value| format!("{flag} defaults to {value:?}")));
         facts.extend(argument.get_possible_values().iter().map(|value| format!("{flag} can be {}", value.get_name())));
         if argument.is_required_set() {
-            facts.insert(format!("{at} requires {name}"));
+            facts.insert(format!("{command_path} requires {name}"));
         }
     }
-    for inner in command.get_subcommands().filter(|inner| inner.get_name() != "help") {
-        command_line(&format!("{at} {}", inner.get_name()), inner, facts);
+    for subcommand in command.get_subcommands().filter(|subcommand| subcommand.get_name() != "help") {
+        add_command_facts(&format!("{command_path} {}", subcommand.get_name()), subcommand, facts);
     }
 }
 
@@ -91,12 +91,12 @@ async fn other_routes(app: &App) -> Facts {
     facts
 }
 
-async fn metrics(keys: &Keys) -> Facts {
+async fn metrics(fixture: &ClusterFixture) -> Facts {
     // Some metrics exist only with TLS or an open event stream. Both consoles share the recorder of this process.
-    let _tls = App::with(|settings| settings.tls_self_signed = true).await;
-    let browser = keys.app.logged_in(Role::Viewer.as_str()).await;
+    let _tls = App::with_settings(|settings| settings.tls_self_signed = true).await;
+    let browser = fixture.app.logged_in(Role::Viewer.as_str()).await;
     let _stream = browser.get("/events").header("accept", "text/event-stream").send().await.unwrap();
-    let scrape = async || keys.http.get(keys.app.url("/metrics")).send().await.unwrap().text().await.unwrap();
+    let scrape = async || fixture.http.get(fixture.app.url("/metrics")).send().await.unwrap().text().await.unwrap();
     until("the TLS metric appears", async || scrape().await.contains("quorate_tls_")).await;
     let mut facts = Facts::new();
     for line in scrape().await.lines() {
@@ -121,25 +121,25 @@ async fn metrics(keys: &Keys) -> Facts {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_that_was_released_disappears_and_no_new_input_is_required() {
-    let keys = Keys::of(1).await;
+    let fixture = ClusterFixture::new(1).await;
     let mut current = openapi::facts(&serde_json::to_value(quorate_server::api::document()).unwrap());
     let mut command = quorate_server::cli::command();
     command.build();
-    command_line("quorate", &command, &mut current);
+    add_command_facts("quorate", &command, &mut current);
     current.extend(
         quorate_domain::operation::OperationKind::ALL.iter().map(|kind| format!("operation kind {}", kind.name())),
     );
     current.extend(config_keys());
     current.extend(make_targets());
-    current.extend(other_routes(&keys.app).await);
-    current.extend(metrics(&keys).await);
+    current.extend(other_routes(&fixture.app).await);
+    current.extend(metrics(&fixture).await);
 
     if let Some(file) = std::env::var_os("QUORATE_RECORD_INTERFACE") {
         fs::write(file, current.iter().map(|fact| format!("{fact}\n")).collect::<String>()).unwrap();
     }
     for release in releases() {
         let released = fs::read_to_string(release.join("interface.txt")).unwrap().lines().map(String::from).collect();
-        let found = breaks(&released, &current);
-        assert!(found.is_empty(), "incompatible with {}:\n{}", release.display(), found.join("\n"));
+        let changes = breaking_changes(&released, &current);
+        assert!(changes.is_empty(), "incompatible with {}:\n{}", release.display(), changes.join("\n"));
     }
 }

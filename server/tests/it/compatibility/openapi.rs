@@ -1,18 +1,18 @@
 //! Turns an OpenAPI document into the facts that a client can rely on. Descriptions are not facts.
 
-use super::interface::{Facts, breaks};
+use super::interface::{Facts, breaking_changes};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// Whether clients send a schema, receive it, or both.
 #[derive(Clone, Copy)]
-struct Use {
+struct SchemaUsage {
     sent: bool,
     received: bool,
 }
 
-const SENT: Use = Use { sent: true, received: false };
-const RECEIVED: Use = Use { sent: false, received: true };
+const SENT: SchemaUsage = SchemaUsage { sent: true, received: false };
+const RECEIVED: SchemaUsage = SchemaUsage { sent: false, received: true };
 
 fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
@@ -22,7 +22,7 @@ fn items(array: &Value) -> impl Iterator<Item = &Value> {
     array.as_array().into_iter().flatten()
 }
 
-fn target(reference: &Value) -> Option<&str> {
+fn schema_name(reference: &Value) -> Option<&str> {
     reference.as_str()?.strip_prefix("#/components/schemas/")
 }
 
@@ -31,20 +31,20 @@ fn types(schema: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// Adds the names of all schemas that `value` refers to, directly or not.
-fn collect_references<'a>(value: &'a Value, schemas: &'a Value, found: &mut BTreeSet<&'a str>) {
-    if let Some(name) = target(&value["$ref"])
-        && found.insert(name)
+fn collect_references<'a>(value: &'a Value, schemas: &'a Value, names: &mut BTreeSet<&'a str>) {
+    if let Some(name) = schema_name(&value["$ref"])
+        && names.insert(name)
     {
-        collect_references(&schemas[name], schemas, found);
+        collect_references(&schemas[name], schemas, names);
     }
     for inner in items(value).chain(entries(value).map(|(_, inner)| inner)) {
-        collect_references(inner, schemas, found);
+        collect_references(inner, schemas, names);
     }
 }
 
 pub fn facts(document: &Value) -> Facts {
     let schemas = &document["components"]["schemas"];
-    let mut writer = Writer { schemas, facts: Facts::new() };
+    let mut writer = FactWriter { schemas, facts: Facts::new() };
     let (mut sent, mut received) = (BTreeSet::new(), BTreeSet::new());
     for (path, methods) in entries(&document["paths"]) {
         for (method, operation) in entries(methods) {
@@ -62,17 +62,17 @@ pub fn facts(document: &Value) -> Facts {
     for (name, schema) in entries(schemas) {
         let (sent, received) = (sent.contains(name.as_str()), received.contains(name.as_str()));
         // The remaining schemas describe events.
-        writer.schema(name, schema, Use { sent, received: received || !sent });
+        writer.schema(name, schema, SchemaUsage { sent, received: received || !sent });
     }
     writer.facts
 }
 
-struct Writer<'a> {
+struct FactWriter<'a> {
     schemas: &'a Value,
     facts: Facts,
 }
 
-impl Writer<'_> {
+impl FactWriter<'_> {
     fn operation(&mut self, route: &str, operation: &Value) {
         self.facts.insert(route.to_owned());
         self.facts.insert(format!("{route} has the id {}", operation["operationId"]));
@@ -100,40 +100,40 @@ impl Writer<'_> {
         }
     }
 
-    fn schema(&mut self, at: &str, schema: &Value, usage: Use) {
-        self.facts.insert(at.to_owned());
-        if let Some(name) = target(&schema["$ref"]) {
-            self.facts.insert(format!("{at} is {name}"));
+    fn schema(&mut self, subject: &str, schema: &Value, usage: SchemaUsage) {
+        self.facts.insert(subject.to_owned());
+        if let Some(name) = schema_name(&schema["$ref"]) {
+            self.facts.insert(format!("{subject} is {name}"));
             // A plain string may later become a named type.
-            self.facts.extend(types(&self.schemas[name]).map(|kind| format!("{at} is {kind}")));
+            self.facts.extend(types(&self.schemas[name]).map(|kind| format!("{subject} is {kind}")));
         }
-        let kept = |kind: &&str| *kind != "null" || usage.sent;
-        self.facts.extend(types(schema).filter(kept).map(|kind| format!("{at} is {kind}")));
-        self.facts.extend(items(&schema["enum"]).map(|value| format!("{at} can be {value}")));
+        let is_relevant = |kind: &&str| *kind != "null" || usage.sent;
+        self.facts.extend(types(schema).filter(is_relevant).map(|kind| format!("{subject} is {kind}")));
+        self.facts.extend(items(&schema["enum"]).map(|value| format!("{subject} can be {value}")));
         if let Some(default) = schema.get("default") {
-            self.facts.insert(format!("{at} defaults to {default}"));
+            self.facts.insert(format!("{subject} defaults to {default}"));
         }
         for (name, property) in entries(&schema["properties"]) {
-            self.schema(&format!("{at}.{name}"), property, usage);
+            self.schema(&format!("{subject}.{name}"), property, usage);
         }
         for name in items(&schema["required"]).filter_map(Value::as_str) {
             if usage.sent {
-                self.facts.insert(format!("{at} requires {name}"));
+                self.facts.insert(format!("{subject} requires {name}"));
             }
             if usage.received && !nullable(&schema["properties"][name]) {
-                self.facts.insert(format!("{at} always has {name}"));
+                self.facts.insert(format!("{subject} always has {name}"));
             }
         }
         for (suffix, inner) in [("[]", &schema["items"]), ("{}", &schema["additionalProperties"])] {
             if inner.is_object() {
-                self.schema(&format!("{at}{suffix}"), inner, usage);
+                self.schema(&format!("{subject}{suffix}"), inner, usage);
             }
         }
         for (index, inner) in items(&schema["prefixItems"]).enumerate() {
-            self.schema(&format!("{at}[{index}]"), inner, usage);
+            self.schema(&format!("{subject}[{index}]"), inner, usage);
         }
         for variant in ["oneOf", "anyOf", "allOf"].into_iter().flat_map(|key| items(&schema[key])) {
-            self.schema(&format!("{at}{}", tag(variant)), variant, usage);
+            self.schema(&format!("{subject}{}", tag(variant)), variant, usage);
         }
     }
 }
@@ -181,7 +181,7 @@ fn removals_and_new_requirements_are_breaks_and_additions_are_not() {
     ] {
         let mut changed = released.clone();
         *changed.pointer_mut(pointer).unwrap() = value;
-        let found = breaks(&facts(&released), &facts(&changed));
-        assert_eq!(found.first().map(String::as_str), expected, "{pointer}");
+        let changes = breaking_changes(&facts(&released), &facts(&changed));
+        assert_eq!(changes.first().map(String::as_str), expected, "{pointer}");
     }
 }

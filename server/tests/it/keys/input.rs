@@ -1,13 +1,13 @@
 //! Alternative spellings of endpoints, lease IDs and revisions, sent to the API.
 
-use super::{Keys, wide};
-use quorate_testkit::etcd::{CALL, EtcdCluster};
+use super::{ClusterFixture, parse_u64};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn adoption_uses_the_first_endpoint_that_responds() {
-    let (keys, etcd) = (Keys::of(1).await, EtcdCluster::start(1).await);
+    let (fixture, etcd) = (ClusterFixture::new(1).await, EtcdCluster::start(1).await);
     let url = etcd.member(0).client_url();
     let bare = url.trim_start_matches("http://");
     // Bound but not listening, so connections are refused.
@@ -16,35 +16,36 @@ async fn adoption_uses_the_first_endpoint_that_responds() {
     let list = format!("{},{bare}", socket.local_addr().expect("address"));
     for endpoint in [bare, &format!("{url}/"), &list] {
         let request = json!({"kind": "adopt_cluster", "params": {"name": "second", "endpoint": endpoint}});
-        assert_eq!(keys.json(Method::POST, "/plans", request).await["params"]["endpoint"], url, "{endpoint}");
+        assert_eq!(fixture.json(Method::POST, "/plans", request).await["params"]["endpoint"], url, "{endpoint}");
     }
-    keys.adopted_at("second", &list, Value::Null).await;
+    fixture.adopt_endpoint("second", &list, Value::Null).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_id_alone_attaches_the_lease_in_hexadecimal_or_decimal() {
-    let keys = Keys::of(1).await;
+    let fixture = ClusterFixture::new(1).await;
     let sample: Value = serde_json::from_str(include_str!("../../cases/put-lease-id.json")).expect("JSON");
     let hex = sample["lease_id"].as_str().expect("an ID");
     let id = i64::from_str_radix(hex, 16).expect("hexadecimal");
-    let grant = reqwest::Client::new().post(format!("{}/v3/lease/grant", keys.etcd.member(0).client_url()));
-    grant.json(&json!({"TTL": 600, "ID": id})).timeout(CALL).send().await.expect("granted");
-    let lease_of = async |key: &str| keys.get("/keys/value", &[("key", key)]).await["meta"]["lease"].clone();
+    let grant = reqwest::Client::new().post(format!("{}/v3/lease/grant", fixture.etcd.member(0).client_url()));
+    grant.json(&json!({"TTL": 600, "ID": id})).timeout(CALL_TIMEOUT).send().await.expect("granted");
+    let lease_of = async |key: &str| fixture.get("/keys/value", &[("key", key)]).await["meta"]["lease"].clone();
 
     for request in [
         sample.clone(),
         json!({"key": "/decimal", "value": "", "seen": 0, "lease_id": id.to_string()}),
         json!({"key": "/number", "value": "", "seen": 0, "lease_id": id}),
     ] {
-        let (status, response) = keys.put_with(request.clone()).await;
+        let (status, response) = fixture.put_with(request.clone()).await;
         assert_eq!(status, StatusCode::OK, "{request}: {response}");
         assert_eq!(lease_of(request["key"].as_str().expect("a key")).await, hex, "{request}");
     }
-    assert_eq!(keys.get(&format!("/leases/{id}"), &[]).await["id"], hex);
+    assert_eq!(fixture.get(&format!("/leases/{id}"), &[]).await["id"], hex);
 
-    let seen = keys.made("/kept", "").await;
-    let (_, saved) =
-        keys.put_with(json!({"key": "/kept", "value": "1", "seen": seen, "lease": "keep", "lease_id": hex})).await;
-    assert!(wide(&saved["revision"]) > seen);
+    let mod_revision = fixture.create_key("/kept", "").await;
+    let (_, saved) = fixture
+        .put_with(json!({"key": "/kept", "value": "1", "seen": mod_revision, "lease": "keep", "lease_id": hex}))
+        .await;
+    assert!(parse_u64(&saved["revision"]) > mod_revision);
     assert_eq!(lease_of("/kept").await, Value::Null, "an explicit choice wins");
 }

@@ -1,7 +1,7 @@
 //! Prefix usage, the defragmentation schedule, and the warning about Kubernetes keys.
 
-use super::{Keys, field};
-use crate::support::outcome;
+use super::{ClusterFixture, error_field};
+use crate::support::send_json;
 use quorate_domain::Role;
 use quorate_testkit::until::until_some;
 use reqwest::{Method, StatusCode};
@@ -10,16 +10,16 @@ use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn prefixes_are_ranked_and_bulk_changes_of_kubernetes_keys_are_flagged() {
-    let keys = Keys::of(1).await;
-    keys.made("/registry/pods/default/web", &"x".repeat(1000)).await;
-    let revision = keys.made("/service/pg/leader", "a").await;
-    assert_eq!(keys.put("/service/pg/leader", revision, "b").await.0, StatusCode::OK);
-    let usage = keys.get("/keys/usage", &[]).await;
+    let fixture = ClusterFixture::new(1).await;
+    fixture.create_key("/registry/pods/default/web", &"x".repeat(1000)).await;
+    let revision = fixture.create_key("/service/pg/leader", "a").await;
+    assert_eq!(fixture.put("/service/pg/leader", revision, "b").await.0, StatusCode::OK);
+    let usage = fixture.get("/keys/usage", &[]).await;
     assert_eq!(usage["largest"][0], json!({"prefix": "/registry/pods/", "keys": "1", "bytes": "1026", "writes": "1"}));
     assert_eq!(usage["most_written"][0], json!({"prefix": "/service/pg/", "keys": "1", "bytes": "19", "writes": "2"}));
     assert_eq!(usage["complete"], true);
 
-    let id = &keys.cluster;
+    let id = &fixture.cluster;
     let copy = |from, to| json!({"cluster": id, "from": id, "prefix": from, "to_prefix": to, "mode": "skip"});
     for (kind, params, expected) in [
         ("delete_keys", json!({"cluster": id, "prefix": "/"}), true),
@@ -27,67 +27,67 @@ async fn prefixes_are_ranked_and_bulk_changes_of_kubernetes_keys_are_flagged() {
         ("copy_keys", copy("/service/", "/registry/"), true),
         ("copy_keys", copy("/registry/", "/old/"), false),
     ] {
-        let plan = keys.json(Method::POST, "/plans", json!({"kind": kind, "params": params})).await;
+        let plan = fixture.json(Method::POST, "/plans", json!({"kind": kind, "params": params})).await;
         assert_eq!(plan["warnings"].to_string().contains("Kubernetes"), expected, "{kind} {params}: {plan}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_defragmentation_schedule_is_validated_stored_and_deleted() {
-    let keys = Keys::of(1).await;
-    let call = |method| keys.asked(Role::Operator, method, "/defrag-schedule", &[]);
-    let saved = outcome(call(Method::PUT).json(&json!({"min_percent": 30}))).await.1;
+    let fixture = ClusterFixture::new(1).await;
+    let call = |method| fixture.cluster_request(Role::Operator, method, "/defrag-schedule", &[]);
+    let saved = send_json(call(Method::PUT).json(&json!({"min_percent": 30}))).await.1;
     assert!(saved["next_at"].is_number() && saved["settings"]["cron"] == "0 3 * * *", "{saved}");
     for (name, value) in [("cron", json!("daily")), ("time_zone", json!("Berlin")), ("min_percent", json!(100))] {
-        let (status, problem) = outcome(call(Method::PUT).json(&json!({name: value}))).await;
-        assert_eq!((status, field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, name));
+        let (status, problem) = send_json(call(Method::PUT).json(&json!({name: value}))).await;
+        assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, name));
     }
-    assert_eq!(keys.get("/defrag-schedule", &[]).await["settings"], saved["settings"]);
+    assert_eq!(fixture.get("/defrag-schedule", &[]).await["settings"], saved["settings"]);
     for expected in [StatusCode::NO_CONTENT, StatusCode::NOT_FOUND] {
-        assert_eq!(outcome(call(Method::DELETE)).await.0, expected);
+        assert_eq!(send_json(call(Method::DELETE)).await.0, expected);
     }
-    assert_eq!(keys.get("/defrag-schedule", &[]).await, Value::Null);
-    assert_eq!(keys.app.audit().await.iter().filter(|row| row.starts_with("defrag_schedule.")).count(), 2);
+    assert_eq!(fixture.get("/defrag-schedule", &[]).await, Value::Null);
+    assert_eq!(fixture.app.audit_log().await.iter().filter(|row| row.starts_with("defrag_schedule.")).count(), 2);
 }
 
 /// Sets a schedule for every minute, and waits for its next run.
-async fn next_run(keys: &Keys, min_bytes: u64) -> Value {
+async fn next_run(fixture: &ClusterFixture, min_bytes: u64) -> Value {
     let settings = json!({"cron": "* * * * *", "min_bytes": min_bytes.to_string()});
-    let before = keys.json(Method::PUT, &format!("/clusters/{}/defrag-schedule", keys.cluster), settings).await;
-    keys.app.clock.advance(60_000);
+    let before = fixture.json(Method::PUT, &format!("/clusters/{}/defrag-schedule", fixture.cluster), settings).await;
+    fixture.app.clock.advance(60_000);
     until_some(Duration::from_secs(120), "the schedule runs", async || {
-        Some(keys.get("/defrag-schedule", &[]).await["last_run"].take()).filter(|run| *run != before["last_run"])
+        Some(fixture.get("/defrag-schedule", &[]).await["last_run"].take()).filter(|run| *run != before["last_run"])
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_schedule_defragments_only_above_its_thresholds() {
-    let keys = Keys::of(3).await;
+    let fixture = ClusterFixture::new(3).await;
     let mut revision = 0;
     for _ in 0..20 {
-        revision = super::wide(&keys.put("/large", revision, &"x".repeat(500_000)).await.1["revision"]);
+        revision = super::parse_u64(&fixture.put("/large", revision, &"x".repeat(500_000)).await.1["revision"]);
     }
-    let params = json!({"cluster": keys.cluster, "keep_revisions": "0"});
-    let plan = keys.json(Method::POST, "/plans", json!({"kind": "compact", "params": params})).await;
+    let params = json!({"cluster": fixture.cluster, "keep_revisions": "0"});
+    let plan = fixture.json(Method::POST, "/plans", json!({"kind": "compact", "params": params})).await;
     let start = json!({"kind": "compact", "params": plan["params"], "digest": plan["digest"], "confirm": "orders"});
-    keys.done(&keys.json(Method::POST, "/operations", start).await).await;
+    fixture.wait_until_done(&fixture.json(Method::POST, "/operations", start).await).await;
     // etcd counts freed pages at later commits.
-    keys.made("/small", "x").await;
+    fixture.create_key("/small", "x").await;
     let sizes = async || {
         let mut sizes = Vec::new();
         for member in 0..3 {
-            sizes.push(keys.etcd.status(member).await.expect("a status").status.db_size.0);
+            sizes.push(fixture.etcd.status(member).await.expect("a status").status.db_size.0);
         }
         sizes
     };
 
-    let skipped = next_run(&keys, 100 << 20).await;
+    let skipped = next_run(&fixture, 100 << 20).await;
     assert_eq!(skipped["skipped"], "No member reached the thresholds", "{skipped}");
     assert!(sizes().await.iter().all(|size| *size > 9_000_000));
-    let started = next_run(&keys, 1 << 20).await;
+    let started = next_run(&fixture, 1 << 20).await;
     assert_eq!(started["skipped"], "", "{started}");
-    keys.done(&started).await;
+    fixture.wait_until_done(&started).await;
     let after = sizes().await;
     assert!(after.iter().all(|size| *size < 2_000_000), "{after:?}");
 }

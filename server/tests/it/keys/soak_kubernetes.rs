@@ -1,7 +1,7 @@
 //! Kubernetes objects as a real kube-apiserver stores them. Its own API is the judge of the YAML.
 
-use super::{Keys, wide};
-use crate::support::outcome;
+use super::{ClusterFixture, parse_u64};
+use crate::support::send_json;
 use quorate_domain::Role;
 use quorate_testkit::{pki::Pki, until::until};
 use reqwest::{Method, StatusCode};
@@ -70,9 +70,9 @@ impl ApiServer {
             None => request,
         };
         let response = request.send().await.expect(path);
-        let (status, answer): (_, Value) = (response.status(), response.json().await.expect(path));
-        assert!(status.is_success(), "{path}: {status} {answer}");
-        answer
+        let (status, response_body): (_, Value) = (response.status(), response.json().await.expect(path));
+        assert!(status.is_success(), "{path}: {status} {response_body}");
+        response_body
     }
 
     /// The path of the object's collection; none for an internal kind such as `RangeAllocation`.
@@ -80,8 +80,8 @@ impl ApiServer {
         let version = object["apiVersion"].as_str()?;
         let base = if version == "v1" { "/api/v1".to_owned() } else { format!("/apis/{version}") };
         let discovery = self.call(Method::GET, &base, None).await;
-        let resources = discovery["resources"].as_array()?.iter().filter(|found| found["kind"] == object["kind"]);
-        let name = resources.filter_map(|found| found["name"].as_str()).find(|name| !name.contains('/'))?;
+        let resources = discovery["resources"].as_array()?.iter().filter(|resource| resource["kind"] == object["kind"]);
+        let name = resources.filter_map(|resource| resource["name"].as_str()).find(|name| !name.contains('/'))?;
         let namespace = object["metadata"]["namespace"].as_str().map(|name| format!("/namespaces/{name}"));
         Some(format!("{base}{}/{name}", namespace.unwrap_or_default()))
     }
@@ -99,80 +99,83 @@ fn without_nulls(value: &mut Value) {
     }
 }
 
-fn parsed(view: &Value) -> Value {
+fn parse_yaml(view: &Value) -> Value {
     yaml_serde::from_str(view["text"].as_str().expect("text")).expect("YAML")
 }
 
 /// Compares each object in protobuf with the API's, and returns the kinds.
-async fn compare_all(keys: &Keys, server: &ApiServer) -> BTreeSet<String> {
+async fn compare_all(fixture: &ClusterFixture, server: &ApiServer) -> BTreeSet<String> {
     let (mut kinds, mut different) = (BTreeSet::new(), Vec::new());
-    for key in keys.names(Role::Admin, "/registry/", "", "1000").await {
-        let view = keys.get("/keys/value", &[("key", key.as_str()), ("reveal", "true"), ("form", "yaml")]).await;
+    for key in fixture.list_names(Role::Admin, "/registry/", "", "1000").await {
+        let view = fixture.get("/keys/value", &[("key", key.as_str()), ("reveal", "true"), ("form", "yaml")]).await;
         if view["kubernetes"]["encoding"] != "protobuf" {
             continue;
         }
         assert_eq!(view["form"], "yaml", "{key}");
-        let shown = parsed(&view);
-        let Some(collection) = server.collection(&shown).await else { continue };
-        let name = shown["metadata"]["name"].as_str().expect("a name");
+        let decoded = parse_yaml(&view);
+        let Some(collection) = server.collection(&decoded).await else { continue };
+        let name = decoded["metadata"]["name"].as_str().expect("a name");
         let mut served = server.call(Method::GET, &format!("{collection}/{name}"), None).await;
         // The resource version is etcd's revision and is not stored. Another one means that a controller wrote since.
         if served["metadata"]["resourceVersion"].take() != view["meta"]["mod_revision"] {
             continue;
         }
         without_nulls(&mut served);
-        if shown != served {
-            different.push(format!("{key}\n shown  {shown}\n served {served}"));
+        if decoded != served {
+            different.push(format!("{key}\n shown  {decoded}\n served {served}"));
         }
-        kinds.insert(shown["kind"].as_str().expect("a kind").to_owned());
+        kinds.insert(decoded["kind"].as_str().expect("a kind").to_owned());
     }
     assert!(different.is_empty(), "{} objects differ:\n{}", different.len(), different.join("\n"));
     kinds
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_of_a_real_kube_apiserver_are_shown_as_its_api_shows_them() {
-    let keys = Keys::of(1).await;
-    let server = ApiServer::start(keys.etcd.member(0).client_url()).await;
+async fn decoded_kubernetes_objects_match_the_kube_apiserver_api() {
+    let fixture = ClusterFixture::new(1).await;
+    let server = ApiServer::start(fixture.etcd.member(0).client_url()).await;
     let objects: Vec<Value> = yaml_serde::from_str(OBJECTS).expect("objects");
     for object in &objects {
         server.call(Method::POST, &server.collection(object).await.expect("a known kind"), Some(object)).await;
     }
-    let kinds = compare_all(&keys, &server).await;
+    let kinds = compare_all(&fixture, &server).await;
     for kind in objects.iter().filter_map(|object| object["kind"].as_str()).chain(["ClusterRole", "FlowSchema"]) {
         assert!(kinds.contains(kind) || kind == "PodTemplate", "{kind} is not in {kinds:?}");
     }
 
-    let secret = keys.get("/keys/value", &[("key", "/registry/secrets/shop/db")]).await;
+    let secret = fixture.get("/keys/value", &[("key", "/registry/secrets/shop/db")]).await;
     assert_eq!((&secret["masked"], &secret["text"], &secret["kubernetes"]), (&json!(true), &json!(""), &Value::Null));
     let query = [("key", "/registry/secrets/shop/db"), ("from", "1")];
-    assert_eq!(outcome(keys.asked(Role::Admin, Method::GET, "/keys/diff", &query)).await.0, StatusCode::FORBIDDEN);
-    let encrypted = keys.get("/keys/value", &[("key", "/registry/podtemplates/shop/web")]).await;
+    assert_eq!(
+        send_json(fixture.cluster_request(Role::Admin, Method::GET, "/keys/diff", &query)).await.0,
+        StatusCode::FORBIDDEN
+    );
+    let encrypted = fixture.get("/keys/value", &[("key", "/registry/podtemplates/shop/web")]).await;
     assert_eq!((&encrypted["kubernetes"]["encoding"], &encrypted["form"]), (&json!("encrypted"), &json!("hex")));
 
     let (key, path) = ("/registry/deployments/shop/web", "/apis/apps/v1/namespaces/shop/deployments/web");
-    let before = keys.get("/keys/value", &[("key", key), ("form", "yaml")]).await;
-    assert_eq!(keys.get("/keys/value", &[("key", key)]).await["form"], "hex", "the API's default");
-    let snapshot = keys.snapshot().await;
+    let before = fixture.get("/keys/value", &[("key", key), ("form", "yaml")]).await;
+    assert_eq!(fixture.get("/keys/value", &[("key", key)]).await["form"], "hex", "the API's default");
+    let snapshot = fixture.take_snapshot().await;
     let mut deployment = server.call(Method::GET, path, None).await;
     deployment["spec"]["replicas"] = json!(3);
     server.call(Method::PUT, path, Some(&deployment)).await;
-    let from = wide(&before["meta"]["mod_revision"]).to_string();
-    let diff = keys.get("/keys/diff", &[("key", key), ("from", from.as_str())]).await;
+    let from = parse_u64(&before["meta"]["mod_revision"]).to_string();
+    let diff = fixture.get("/keys/diff", &[("key", key), ("from", from.as_str())]).await;
     let lines = diff["yaml"]["lines"].as_array().expect("lines");
     for (change, text) in [("removed", "  replicas: 0"), ("added", "  replicas: 3")] {
         assert!(lines.contains(&json!({"change": change, "text": text})), "{diff}");
     }
 
     let open = format!("/snapshots/{}/open", snapshot["id"].as_str().expect("an id"));
-    let opened = keys.json(Method::POST, &open, Value::Null).await;
+    let opened = fixture.json(Method::POST, &open, Value::Null).await;
     let id = opened["id"].as_str().expect("an id");
     until(Duration::from_secs(60), "the snapshot is open", async || {
-        keys.json(Method::GET, &format!("/opened-snapshots/{id}"), Value::Null).await["phase"] == "open"
+        fixture.json(Method::GET, &format!("/opened-snapshots/{id}"), Value::Null).await["phase"] == "open"
     })
     .await;
     let in_snapshot = async |key| {
-        keys.json(Method::GET, &format!("/clusters/{id}/keys/value?form=yaml&key={key}"), Value::Null).await
+        fixture.json(Method::GET, &format!("/clusters/{id}/keys/value?form=yaml&key={key}"), Value::Null).await
     };
     assert_eq!(in_snapshot(key).await["text"], before["text"]);
     assert_eq!(in_snapshot("/registry/secrets/shop/db").await["masked"], true);

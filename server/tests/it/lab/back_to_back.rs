@@ -1,16 +1,16 @@
 //! Operations started with no wait between them: each must see the result of the one before.
 
-use super::{PATIENCE, Site, cluster::Cluster};
+use super::{LabEnv, TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{app::text, until::until_some};
 use serde_json::{Value, json};
 
-impl Cluster {
+impl LabCluster {
     /// Reads the cluster once, and expects it idle and healthy with the first `size` hosts as members.
     async fn assert_healthy_now(&self, size: usize) -> Value {
         let view = self.view().await;
         let names: Vec<String> =
             view["members"].as_array().expect("members").iter().map(|m| text(&m["name"])).collect();
-        let hosts: Vec<&str> = self.site.lab.hosts()[..size].iter().map(|host| host.name.as_str()).collect();
+        let hosts: Vec<&str> = self.env.lab.hosts()[..size].iter().map(|host| host.name.as_str()).collect();
         assert_eq!(names, hosts, "{view}");
         assert_eq!((&view["tolerance"]["healthy"], &view["operation"]), (&json!(size), &Value::Null), "{view}");
         view
@@ -19,27 +19,29 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn add_snapshot_restore_and_recovery_run_back_to_back() {
-    let site = Site::new(2).await;
-    let mut params = site.install_params("demo");
+    let env = LabEnv::new(2).await;
+    let mut params = env.install_params("demo");
     params["members"].as_array_mut().expect("members").truncate(1);
-    let install = site.app.start_operation("install_cluster", params).await;
-    site.app.done(&install, PATIENCE).await;
-    let cluster = Cluster { id: text(&site.app.get("/clusters").await[0]["id"]), site };
-    let (app, lab) = (&cluster.site.app, &cluster.site.lab);
+    let install = env.app.start_operation("install_cluster", params).await;
+    env.app.wait_done(&install, TIMEOUT).await;
+    let cluster = LabCluster { id: text(&env.app.get("/clusters").await[0]["id"]), env };
+    let (app, lab) = (&cluster.env.app, &cluster.env.lab);
     cluster.assert_healthy_now(1).await;
 
-    cluster.run("add_member", cluster.add(1)).await;
+    cluster.run("add_member", cluster.add_params(1)).await;
     let before = cluster.assert_healthy_now(2).await;
-    cluster.run_and_open("restore_in_place", cluster.damaged().await).await;
+    cluster.run_and_proceed("restore_in_place", cluster.prepare_restore().await).await;
     assert_ne!(cluster.assert_healthy_now(2).await["cluster_id_hex"], before["cluster_id_hex"]);
     cluster.assert_restored().await;
-    let verdict = until_some(PATIENCE, "the install has been watched", async || {
+    let verdict = until_some(TIMEOUT, "the install has been watched", async || {
         app.get(&format!("/operations/{install}")).await["soaked"].as_bool()
     });
     assert!(verdict.await, "adding a member is not a fault of the install");
 
     lab.kill(&lab.hosts()[1]).await;
-    cluster.run_and_open("rescue_cluster", json!({"cluster": cluster.id, "unfenced": &cluster.site.ids[1..]})).await;
+    cluster
+        .run_and_proceed("rescue_cluster", json!({"cluster": cluster.id, "unfenced": &cluster.env.host_ids[1..]}))
+        .await;
     assert_eq!(cluster.assert_healthy_now(1).await["unfenced"], json!([lab.hosts()[1].name]));
-    assert_eq!(cluster.on_first("etcdctl get app/3 --print-value-only").await, "value-3\n");
+    assert_eq!(cluster.exec_on_first("etcdctl get app/3 --print-value-only").await, "value-3\n");
 }

@@ -1,6 +1,6 @@
 //! Issued certificates on real hosts.
 
-use super::{PATIENCE, cluster::Cluster};
+use super::{TIMEOUT, cluster::LabCluster};
 use quorate_testkit::app::text;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -8,18 +8,18 @@ use std::process::Command;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_certificate_opens_the_client_port_but_not_the_peer_port() {
-    let cluster = Cluster::adopted("env-tls+fast", 1, 1).await;
+    let cluster = LabCluster::adopted("env-tls+fast", 1, 1).await;
     cluster.import_ca().await;
-    let (app, path) = (&cluster.site.app, format!("/clusters/{}", cluster.id));
-    let address = &cluster.site.lab.hosts()[0].address;
+    let (app, path) = (&cluster.env.app, format!("/clusters/{}", cluster.id));
+    let address = &cluster.env.lab.hosts()[0].address;
 
     let issued = app.post(&format!("{path}/client-certificates"), json!({"name": "app"})).await;
     for field in ["ca", "certificate", "key"] {
-        cluster.on_first(&format!("echo '{}' >/root/{field}", text(&issued[field]))).await;
+        cluster.exec_on_first(&format!("echo '{}' >/root/{field}", text(&issued[field]))).await;
     }
     let version = async |port: u16| {
         let curl = "curl -sS --noproxy '*' --cacert /root/ca --cert /root/certificate --key /root/key";
-        cluster.on_first(&format!("{curl} https://{address}:{port}/version 2>&1 || true")).await
+        cluster.exec_on_first(&format!("{curl} https://{address}:{port}/version 2>&1 || true")).await
     };
     let (client, peer) = (version(2379).await, version(2380).await);
     assert!(client.contains("etcdserver") && !peer.contains("etcdserver"), "{client}\n{peer}");
@@ -40,43 +40,44 @@ cat root.pem >>middle.pem"#;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_an_intermediate_ca_and_an_uploaded_certificate_secure_a_plain_cluster() {
-    let cluster = Cluster::adopted("yaml", 1, 1).await;
-    let (app, path) = (&cluster.site.app, format!("/clusters/{}", cluster.id));
-    let (host, dir) = (&cluster.site.lab.hosts()[0], tempfile::tempdir().unwrap());
+    let cluster = LabCluster::adopted("yaml", 1, 1).await;
+    let (app, path) = (&cluster.env.app, format!("/clusters/{}", cluster.id));
+    let (host, dir) = (&cluster.env.lab.hosts()[0], tempfile::tempdir().unwrap());
     let script = format!("set -- {}{COMPANY_PKI}", host.address);
     let output = Command::new("sh").args(["-ec", &script]).current_dir(&dir).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let read = |name: String| std::fs::read_to_string(dir.path().join(name)).unwrap();
     let pair = |name: &str| json!({"certificate": read(format!("{name}.pem")), "key": read(format!("{name}.key"))});
-    let put = async |below: &str, body: Value, expected: StatusCode| {
-        let (status, answer) = app.request(Method::PUT, &format!("{path}{below}"), Some(body)).await;
-        assert_eq!(status, expected, "{below}: {answer}");
+    let put = async |subpath: &str, body: Value, expected: StatusCode| {
+        let (status, response) = app.request(Method::PUT, &format!("{path}{subpath}"), Some(body)).await;
+        assert_eq!(status, expected, "{subpath}: {response}");
     };
 
     put("/ca", pair("middle"), StatusCode::OK).await;
-    let itself = json!({"cluster": cluster.id});
-    let operation = app.start_operation("enable_tls", itself.clone()).await;
-    let waiting = app.rest(&operation, PATIENCE).await;
+    let cluster_params = json!({"cluster": cluster.id});
+    let operation = app.start_operation("enable_tls", cluster_params.clone()).await;
+    let waiting = app.wait_idle(&operation, TIMEOUT).await;
     assert_eq!(waiting["summary"]["state"], "waiting", "{waiting}");
     put("/ca", pair("root"), StatusCode::CONFLICT).await;
     let issued = app.post(&format!("{path}/client-certificates"), json!({"name": "app"})).await;
     app.post(&format!("/operations/{operation}/proceed"), json!({})).await;
-    app.done(&operation, PATIENCE).await;
+    app.wait_done(&operation, TIMEOUT).await;
     let root = read("root.pem".into());
     for (file, pem) in [("ca", root), ("cert", text(&issued["certificate"])), ("key", text(&issued["key"]))] {
-        cluster.on_first(&format!("echo '{pem}' >/root/{file}")).await;
+        cluster.exec_on_first(&format!("echo '{pem}' >/root/{file}")).await;
     }
     let tls = "--cacert /root/ca --cert /root/cert --key /root/key";
-    cluster.on_first(&format!("etcdctl {tls} --endpoints https://{}:2379 put a b", host.address)).await;
+    cluster.exec_on_first(&format!("etcdctl {tls} --endpoints https://{}:2379 put a b", host.address)).await;
 
     let upload = format!("/member-certificates/{}", text(&cluster.view().await["members"][0]["name"]));
     put(&upload, pair("wrong"), StatusCode::OK).await;
-    let checks = cluster.plan("renew_certificates", itself.clone()).await["checks"].clone();
-    let refuses = |check: &Value| check["verdict"] == "fail" && text(&check["answer"]).contains("lacks the subject");
-    assert!(checks.as_array().unwrap().iter().any(refuses), "{checks}");
+    let checks = cluster.plan("renew_certificates", cluster_params.clone()).await["checks"].clone();
+    let is_san_failure =
+        |check: &Value| check["verdict"] == "fail" && text(&check["answer"]).contains("lacks the subject");
+    assert!(checks.as_array().unwrap().iter().any(is_san_failure), "{checks}");
     put(&upload, pair("right"), StatusCode::OK).await;
-    cluster.run("renew_certificates", itself).await;
-    assert_eq!(cluster.on_first("stat -c '%U %a' /etc/etcd/tls/member.key").await, "etcd 600\n");
+    cluster.run("renew_certificates", cluster_params).await;
+    assert_eq!(cluster.exec_on_first("stat -c '%U %a' /etc/etcd/tls/member.key").await, "etcd 600\n");
 
     put("/connection", json!({"reach": "ssh"}), StatusCode::NO_CONTENT).await;
     let list = app.get(&format!("{path}/certificates")).await;

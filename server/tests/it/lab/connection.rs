@@ -1,60 +1,61 @@
 //! Finding the hosts of adopted members, reaching them, and changing both afterwards.
 
-use super::{PATIENCE, Site, cluster::Cluster};
+use super::{LabEnv, TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{app::text, until::until};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-const BLOCK: &str = "nft add table ip t && nft add chain ip t in '{type filter hook input priority 0;}' && \
+const BLOCK_CLIENT_PORT: &str = "nft add table ip t && nft add chain ip t in '{type filter hook input priority 0;}' && \
      nft add rule ip t in ip saddr 10.77.0.1 tcp dport 2379 drop";
 
-async fn adopt(site: Site, params: Value) -> Cluster {
-    let operation = site.app.start_operation("adopt_cluster", params).await;
-    let id = text(&site.app.done(&operation, PATIENCE).await["summary"]["cluster"]);
-    Cluster { site, id }
+async fn adopt(env: LabEnv, params: Value) -> LabCluster {
+    let operation = env.app.start_operation("adopt_cluster", params).await;
+    let id = text(&env.app.wait_done(&operation, TIMEOUT).await["summary"]["cluster"]);
+    LabCluster { env, id }
 }
 
-async fn put(cluster: &Cluster, path: &str, body: Value) -> (StatusCode, Value) {
-    cluster.site.app.request(Method::PUT, &format!("/clusters/{}{path}", cluster.id), Some(body)).await
+async fn put(cluster: &LabCluster, path: &str, body: Value) -> (StatusCode, Value) {
+    cluster.env.app.request(Method::PUT, &format!("/clusters/{}{path}", cluster.id), Some(body)).await
 }
 
-async fn capability(cluster: &Cluster, kind: &str) -> Value {
-    let all = cluster.site.app.get(&format!("/clusters/{}/capabilities", cluster.id)).await;
-    all.as_array().expect("a list").iter().find(|one| one["kind"] == kind).expect("every kind").clone()
+async fn capability(cluster: &LabCluster, kind: &str) -> Value {
+    let capabilities = cluster.env.app.get(&format!("/clusters/{}/capabilities", cluster.id)).await;
+    capabilities.as_array().expect("a list").iter().find(|entry| entry["kind"] == kind).expect("every kind").clone()
 }
 
 /// The name and the ID of the member on the host with this index.
-async fn member_on(cluster: &Cluster, host: usize) -> (String, String) {
+async fn member_on(cluster: &LabCluster, host: usize) -> (String, String) {
     let view = cluster.view().await;
-    let found = view["members"].as_array().expect("members").iter().find(|m| m["host"] == cluster.site.ids[host]);
-    let member = found.unwrap_or_else(|| panic!("no member on host {host}: {view:#}"));
+    let matching =
+        view["members"].as_array().expect("members").iter().find(|m| m["host"] == cluster.env.host_ids[host]);
+    let member = matching.unwrap_or_else(|| panic!("no member on host {host}: {view:#}"));
     (text(&member["name"]), text(&member["id"]))
 }
 
-async fn assert_keys_and_snapshots_work(cluster: &Cluster) {
-    let (app, base) = (&cluster.site.app, format!("/clusters/{}", cluster.id));
-    cluster.site.etcdctl(0, "put /a b").await;
+async fn assert_keys_and_snapshots_work(cluster: &LabCluster) {
+    let (app, base) = (&cluster.env.app, format!("/clusters/{}", cluster.id));
+    cluster.env.etcdctl(0, "put /a b").await;
     assert_eq!(app.get(&format!("{base}/keys/value?key=/a")).await["text"], "b");
     let snapshot = format!("/snapshots/{}", text(&app.post(&format!("{base}/snapshots"), json!({})).await["id"]));
-    until(PATIENCE, "the snapshot ends", async || app.get(&snapshot).await["state"] != "taking").await;
-    let taken = app.get(&snapshot).await;
-    assert_ne!(taken["state"], "failed", "{taken}");
+    until(TIMEOUT, "the snapshot ends", async || app.get(&snapshot).await["state"] != "taking").await;
+    let finished = app.get(&snapshot).await;
+    assert_ne!(finished["state"], "failed", "{finished}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_with_names_that_only_the_hosts_resolve_are_managed_and_their_hosts_can_be_changed() {
-    let site = Site::with_layout("host-names", 3, 3).await;
-    let hosts = site.lab.hosts().to_vec();
+async fn members_with_host_local_dns_names_are_managed_and_reassigned() {
+    let env = LabEnv::with_layout("host-names", 3, 3).await;
+    let hosts = env.lab.hosts().to_vec();
     // Debian's default, which must not misdirect the tunnel.
-    site.lab.exec(&hosts[0], &format!("sed -i '1i 127.0.1.1 {}' /etc/hosts", hosts[0].name)).await;
-    site.lab.exec(&hosts[2], "systemctl stop etcd").await;
-    let cluster = adopt(site, json!({"name": "names", "endpoint": format!("{}:2379", hosts[1].name)})).await;
-    cluster.voters(2, 3).await;
+    env.lab.exec(&hosts[0], &format!("sed -i '1i 127.0.1.1 {}' /etc/hosts", hosts[0].name)).await;
+    env.lab.exec(&hosts[2], "systemctl stop etcd").await;
+    let cluster = adopt(env, json!({"name": "names", "endpoint": format!("{}:2379", hosts[1].name)})).await;
+    cluster.wait_for_voters(2, 3).await;
     assert_eq!(cluster.view().await["reach"], "ssh");
     let restore = capability(&cluster, "restore_in_place").await;
     assert_eq!(restore["possible"], true, "the stopped member's unit is found too: {restore}");
-    cluster.site.lab.exec(&hosts[2], "systemctl start etcd").await;
-    cluster.healthy(3).await;
+    cluster.env.lab.exec(&hosts[2], "systemctl start etcd").await;
+    cluster.wait_healthy(3).await;
     assert_keys_and_snapshots_work(&cluster).await;
 
     // Without a host, the API and the planner give the same reason.
@@ -66,11 +67,11 @@ async fn members_with_names_that_only_the_hosts_resolve_are_managed_and_their_ho
     let plan = cluster.plan("edit_settings", json!({"cluster": cluster.id, "settings": {"log_level": "warn"}})).await;
     assert_eq!((&plan["checks"][0]["verdict"], &plan["checks"][0]["answer"]), (&json!("fail"), &settings["reason"]));
 
-    let (status, problem) = put(&cluster, &path, json!({"host": cluster.site.ids[0]})).await;
+    let (status, problem) = put(&cluster, &path, json!({"host": cluster.env.host_ids[0]})).await;
     assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
-    let (_, member) = put(&cluster, &path, json!({"host": cluster.site.ids[2]})).await;
+    let (_, member) = put(&cluster, &path, json!({"host": cluster.env.host_ids[2]})).await;
     assert_eq!((&member["layout"]["unit"], &member["data_dir"]), (&json!("etcd.service"), &json!("/var/lib/etcd")));
-    cluster.healthy(3).await;
+    cluster.wait_healthy(3).await;
 
     // In direct mode, a name that does not resolve still goes through the tunnel.
     let (status, problem) = put(&cluster, "/connection", json!({"reach": "direct"})).await;
@@ -80,29 +81,31 @@ async fn members_with_names_that_only_the_hosts_resolve_are_managed_and_their_ho
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_members_that_advertise_a_wildcard_address_are_managed() {
-    let cluster = Cluster::adopted("any-address", 3, 3).await;
+    let cluster = LabCluster::adopted("any-address", 3, 3).await;
     assert_eq!(cluster.view().await["reach"], "direct");
     assert_keys_and_snapshots_work(&cluster).await;
-    let peer_url = format!("http://{}:2390", cluster.site.lab.hosts()[1].address);
+    let peer_url = format!("http://{}:2390", cluster.env.lab.hosts()[1].address);
     let member = member_on(&cluster, 1).await.1;
     cluster.run("update_member_urls", json!({"cluster": cluster.id, "member": member, "peer_url": peer_url})).await;
-    cluster.healthy(3).await;
+    cluster.wait_healthy(3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_blocked_tls_cluster_is_adopted_through_ssh_and_a_new_url_gets_a_certificate() {
-    let site = Site::with_layout("env-tls+fast+login", 3, 3).await;
-    let hosts = site.lab.hosts().to_vec();
+async fn soak_blocked_tls_cluster_is_adopted_via_ssh_and_can_change_a_url() {
+    let env = LabEnv::with_layout("env-tls+fast+login", 3, 3).await;
+    let hosts = env.lab.hosts().to_vec();
     for host in &hosts {
-        site.lab.exec(host, &format!("{BLOCK} && echo '{} alias.test' >>/etc/hosts", hosts[1].address)).await;
+        env.lab
+            .exec(host, &format!("{BLOCK_CLIENT_PORT} && echo '{} alias.test' >>/etc/hosts", hosts[1].address))
+            .await;
     }
     // A pipeline keeps the shell as the unit's main process.
     let wrap = r#"sed -i 's,/etcd"$,/etcd | cat",; s/^Type=notify/&\nNotifyAccess=all/' /etc/systemd/system/etcd.service
         systemctl daemon-reload && systemctl restart etcd && cat "/proc/$(systemctl show -P MainPID etcd)/comm""#;
-    assert_eq!(site.lab.exec(&hosts[2], wrap).await, "bash\n");
-    let params = site.adopt_params().await;
-    let cluster = adopt(site, params).await;
-    cluster.healthy(3).await;
+    assert_eq!(env.lab.exec(&hosts[2], wrap).await, "bash\n");
+    let params = env.adopt_params().await;
+    let cluster = adopt(env, params).await;
+    cluster.wait_healthy(3).await;
     assert_eq!(cluster.view().await["reach"], "ssh");
     let settings = capability(&cluster, "edit_settings").await;
     assert_eq!(settings["possible"], true, "{settings}");
@@ -111,8 +114,8 @@ async fn soak_a_blocked_tls_cluster_is_adopted_through_ssh_and_a_new_url_gets_a_
         let (status, problem) = put(&cluster, "/connection", change).await;
         assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
     }
-    cluster.site.etcdctl(0, "user add second:other-password").await;
-    cluster.site.etcdctl(0, "user grant-role second root").await;
+    cluster.env.etcdctl(0, "user add second:other-password").await;
+    cluster.env.etcdctl(0, "user grant-role second root").await;
     let login = json!({"credentials": {"user": "second", "password": "other-password"}});
     let (status, problem) = put(&cluster, "/connection", login).await;
     assert_eq!(status, StatusCode::NO_CONTENT, "{problem}");
@@ -125,11 +128,11 @@ async fn soak_a_blocked_tls_cluster_is_adopted_through_ssh_and_a_new_url_gets_a_
     assert!(failed.len() == 1 && text(&failed[0]["answer"]).contains("is not valid for alias.test"), "{failed:#?}");
     cluster.import_ca().await;
     cluster.run("update_member_urls", params).await;
-    cluster.healthy(3).await;
+    cluster.wait_healthy(3).await;
 
     // No address leads to this host now: only the URL that its etcd advertises.
-    let site = cluster.site;
-    site.app.request(Method::DELETE, &format!("/clusters/{}", cluster.id), None).await;
-    let params = json!({"name": "again", "endpoint": "alias.test", "access": site.adopt_params().await["access"]});
-    adopt(site, params).await.healthy(3).await;
+    let env = cluster.env;
+    env.app.request(Method::DELETE, &format!("/clusters/{}", cluster.id), None).await;
+    let params = json!({"name": "again", "endpoint": "alias.test", "access": env.adopt_params().await["access"]});
+    adopt(env, params).await.wait_healthy(3).await;
 }

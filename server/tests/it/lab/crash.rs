@@ -1,6 +1,6 @@
 //! The console dies in the middle, for real, and the install goes on as if nothing had been.
 
-use super::{PATIENCE, Site, soak::ABORT};
+use super::{LabEnv, TIMEOUT, soak::ABORT_AFTER_ENV};
 use quorate_testkit::{
     app::text,
     lab::{Lab, LabHost, logins},
@@ -9,24 +9,24 @@ use quorate_testkit::{
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sigkill_in_every_step_of_one_install_costs_nothing_but_time() {
-    let mut site = Site::new(3).await;
-    let plan = site.app.post("/plans", json!({"kind": "install_cluster", "params": site.install_params("demo")})).await;
-    let operation = site.app.start_operation("install_cluster", plan["params"].clone()).await;
-    sigkill_in_every_step(&mut site, &operation).await;
-    site.assert_installed().await;
+async fn install_survives_sigkill_in_every_step() {
+    let mut env = LabEnv::new(3).await;
+    let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": env.install_params("demo")})).await;
+    let operation = env.app.start_operation("install_cluster", plan["params"].clone()).await;
+    sigkill_in_every_step(&mut env, &operation).await;
+    env.assert_installed().await;
 }
 
 /// SIGKILL once each step has begun, and a new console each time, until the operation is done. A person lets the step begin that waits
 /// for one; that it waits outlives the console too.
-pub(super) async fn sigkill_in_every_step(site: &mut Site, operation: &str) {
+pub(super) async fn sigkill_in_every_step(env: &mut LabEnv, operation: &str) {
     let path = format!("/operations/{operation}");
-    let steps = site.app.get(&path).await["steps"].as_array().expect("steps").len();
+    let steps = env.app.get(&path).await["steps"].as_array().expect("steps").len();
     let mut step = 0;
     while step < steps {
         let mut state = String::new();
-        until(PATIENCE, "the step begins", async || {
-            let detail = site.app.get(&path).await;
+        until(TIMEOUT, "the step begins", async || {
+            let detail = env.app.get(&path).await;
             state = text(&detail["summary"]["state"]);
             state != "running" || detail["steps"][step] != "waiting"
         })
@@ -34,46 +34,50 @@ pub(super) async fn sigkill_in_every_step(site: &mut Site, operation: &str) {
         if state != "running" && state != "waiting" {
             break;
         }
-        site.app.kill().await;
-        site.app.launch().await;
+        env.app.kill().await;
+        env.app.launch().await;
         if state == "waiting" {
-            assert_eq!(site.app.rest(operation, PATIENCE).await["summary"]["state"], "waiting", "nobody said so yet");
-            site.app.post(&format!("{path}/proceed"), json!({})).await;
+            assert_eq!(
+                env.app.wait_idle(operation, TIMEOUT).await["summary"]["state"],
+                "waiting",
+                "nobody said so yet"
+            );
+            env.app.post(&format!("{path}/proceed"), json!({})).await;
         } else {
             step += 1;
         }
     }
-    let detail = site.app.done(operation, PATIENCE).await;
+    let detail = env.app.wait_done(operation, TIMEOUT).await;
     let starts = detail["log"].as_array().expect("log").iter().filter(|e| e["kind"] == "started").count();
     assert!(starts > steps, "the console died inside a step at least once: {starts} starts of {steps} steps");
 }
 
 /// A host is lost while an install runs: the operation rests with its choices; once the host is back, retry finishes.
-async fn lost_in_the_middle(cut: impl AsyncFn(&Lab, &LabHost), mend: impl AsyncFn(&Lab, &LabHost)) {
+async fn install_with_lost_host(disrupt: impl AsyncFn(&Lab, &LabHost), repair: impl AsyncFn(&Lab, &LabHost)) {
     // The console ends right before the second step, and comes back to hosts of which one is gone.
-    let mut site = Site::as_login(3, logins::SUDO, &[(ABORT, "3")]).await;
-    let operation = site.app.start_operation("install_cluster", site.install_params("demo")).await;
-    site.app.ended(PATIENCE).await;
-    let victim = site.lab.hosts()[1].clone();
-    cut(&site.lab, &victim).await;
-    site.app.set_environment(ABORT, None);
-    site.app.launch().await;
-    let stuck = site.app.rest(&operation, PATIENCE).await;
-    assert_eq!(stuck["summary"]["state"], "stuck");
-    assert!(stuck["summary"]["reason"].as_str().is_some_and(|r| r.contains(&victim.name)), "{}", stuck["summary"]);
-    assert_eq!(stuck["choices"], json!(["retry", "undo", "hand_over"]));
-    mend(&site.lab, &victim).await;
-    site.app.post(&format!("/operations/{operation}/retry"), json!({})).await;
-    site.app.done(&operation, PATIENCE).await;
-    site.assert_installed().await;
+    let mut env = LabEnv::with_login(3, logins::SUDO, &[(ABORT_AFTER_ENV, "3")]).await;
+    let operation = env.app.start_operation("install_cluster", env.install_params("demo")).await;
+    env.app.wait_for_exit(TIMEOUT).await;
+    let victim = env.lab.hosts()[1].clone();
+    disrupt(&env.lab, &victim).await;
+    env.app.set_environment(ABORT_AFTER_ENV, None);
+    env.app.launch().await;
+    let paused = env.app.wait_idle(&operation, TIMEOUT).await;
+    assert_eq!(paused["summary"]["state"], "stuck");
+    assert!(paused["summary"]["reason"].as_str().is_some_and(|r| r.contains(&victim.name)), "{}", paused["summary"]);
+    assert_eq!(paused["choices"], json!(["retry", "undo", "hand_over"]));
+    repair(&env.lab, &victim).await;
+    env.app.post(&format!("/operations/{operation}/retry"), json!({})).await;
+    env.app.wait_done(&operation, TIMEOUT).await;
+    env.assert_installed().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_host_that_loses_power_leaves_a_choice_and_retry_finishes() {
-    lost_in_the_middle(async |lab, host| lab.kill(host).await, async |lab, host| lab.start(host).await).await;
+async fn soak_host_power_loss_pauses_the_install_and_retry_finishes_it() {
+    install_with_lost_host(async |lab, host| lab.kill(host).await, async |lab, host| lab.start(host).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_host_whose_network_is_cut_leaves_a_choice_and_retry_finishes() {
-    lost_in_the_middle(async |lab, host| lab.unplug(host).await, async |lab, host| lab.heal(host).await).await;
+async fn soak_host_network_loss_pauses_the_install_and_retry_finishes_it() {
+    install_with_lost_host(async |lab, host| lab.unplug(host).await, async |lab, host| lab.heal(host).await).await;
 }

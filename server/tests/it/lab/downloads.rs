@@ -1,21 +1,21 @@
 //! Hosts that download etcd themselves: the review finds those that cannot, and the download uses the login's proxy.
 
-use super::{PATIENCE, Site};
+use super::{LabEnv, TIMEOUT};
 use quorate_core::config::UPSTREAM_RELEASES;
 use quorate_testkit::app::text;
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_review_names_each_host_that_cannot_download_a_release_with_a_shipped_digest() {
-    let site = Site::new(2).await;
-    let hosts = site.lab.hosts();
+async fn review_names_each_host_that_cannot_download_the_release() {
+    let env = LabEnv::new(2).await;
+    let hosts = env.lab.hosts();
     // Neither curl uses the network.
-    site.lab.fake_program(&hosts[0], "curl", "true").await;
+    env.lab.fake_program(&hosts[0], "curl", "true").await;
     let fails = "echo \"curl: (5) Unsupported proxy syntax in 'http://u:proxy-password@p:x'\" >&2; exit 5";
-    site.lab.fake_program(&hosts[1], "curl", fails).await;
-    let mut params = site.install_params("demo");
+    env.lab.fake_program(&hosts[1], "curl", fails).await;
+    let mut params = env.install_params("demo");
     params["download_url"] = json!(UPSTREAM_RELEASES);
-    let plan = site.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
+    let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
     let checks = plan["checks"].as_array().expect("checks");
     let failed: Vec<&Value> = checks.iter().filter(|check| check["verdict"] == "fail").collect();
     let [check] = failed.as_slice() else { panic!("{failed:?}") };
@@ -26,16 +26,16 @@ async fn the_review_names_each_host_that_cannot_download_a_release_with_a_shippe
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_download_uses_the_proxy_of_the_login_and_its_password_is_not_logged() {
-    let site = Site::new(1).await;
-    let host = &site.lab.hosts()[0];
+    let env = LabEnv::new(1).await;
+    let host = &env.lab.hosts()[0];
     // The console is already connected, so /etc/environment is too late. Bash reads .bashrc for every SSH command.
     let export = "echo export https_proxy=http://u:proxy-password@127.0.0.1:9";
-    site.lab.exec(host, &format!("for home in /root /home/*; do {export} >$home/.bashrc; done")).await;
+    env.lab.exec(host, &format!("for home in /root /home/*; do {export} >$home/.bashrc; done")).await;
     // The mirror uses plain HTTP, so the real curl ignores https_proxy.
     let needs_proxy = "echo \"proxy: ${https_proxy:?}\" >&2; exec /usr/bin/curl \"$@\"";
-    site.lab.fake_program(host, "curl", needs_proxy).await;
-    let operation = site.app.start_operation("install_cluster", site.install_params("demo")).await;
-    site.app.done(&operation, PATIENCE).await;
-    let output = site.app.get(&format!("/operations/{operation}/output")).await.to_string();
+    env.lab.fake_program(host, "curl", needs_proxy).await;
+    let operation = env.app.start_operation("install_cluster", env.install_params("demo")).await;
+    env.app.wait_done(&operation, TIMEOUT).await;
+    let output = env.app.get(&format!("/operations/{operation}/output")).await.to_string();
     assert!(output.contains("proxy: http://***@127.0.0.1:9") && !output.contains("proxy-password"), "{output}");
 }

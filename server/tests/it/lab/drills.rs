@@ -1,7 +1,7 @@
 //! Restore drills on hosts: beside a member, on a bare host, and on bad days in the middle. Invariant: whatever happens, the member that
 //! lives there goes on, and nothing of the drill stays.
 
-use super::{PATIENCE, Site, cluster::Cluster};
+use super::{LabEnv, TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{
     app::text,
     lab::{LabHost, logins},
@@ -11,179 +11,184 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 /// tar waits for a file: a drill rests in the middle, after its bytes have come.
-const HELD: &str = "while [ ! -e /var/tmp/go-on ]; do sleep 0.05; done\nexec /usr/bin/tar \"$@\"";
+const BLOCKING_TAR: &str = "while [ ! -e /var/tmp/go-on ]; do sleep 0.05; done\nexec /usr/bin/tar \"$@\"";
 /// All that a drill ever has on a host.
-const ALL: &str = "ls -d /var/lib/quorate-host/drills /var/tmp/quorate-* /run/quorate-drill-* 2>/dev/null; \
+const LIST_DRILL_ARTIFACTS: &str = "ls -d /var/lib/quorate-host/drills /var/tmp/quorate-* /run/quorate-drill-* 2>/dev/null; \
                    systemctl list-units --all --plain --no-legend 'quorate-drill-*'; true";
 
 /// A member on the first host, a second one that is bare, and a snapshot that was gone through.
-struct Stage {
-    cluster: Cluster,
+struct DrillFixture {
+    cluster: LabCluster,
     snapshot: Value,
 }
 
-impl Stage {
-    async fn raise() -> Self {
+impl DrillFixture {
+    async fn new() -> Self {
         // Where the console has its releases from.
-        let site = Site::as_login(2, logins::SUDO, &[("QUORATE_ETCD_DOWNLOAD_URL", "http://10.77.0.1:8000")]).await;
-        let cluster = Cluster::in_site(site, 1).await;
-        let (app, lab) = (&cluster.site.app, &cluster.site.lab);
+        let env = LabEnv::with_login(2, logins::SUDO, &[("QUORATE_ETCD_DOWNLOAD_URL", "http://10.77.0.1:8000")]).await;
+        let cluster = LabCluster::in_env(env, 1).await;
+        let (app, lab) = (&cluster.env.app, &cluster.env.lab);
         lab.exec(&lab.hosts()[0], "for n in 1 2 3 4 5; do etcdctl put app/$n value-$n; done").await;
         let id = text(&app.post(&format!("/clusters/{}/snapshots", cluster.id), json!({})).await["id"]);
-        let snapshot = until_some(PATIENCE, "a snapshot that was gone through", async || {
-            let now = app.get(&format!("/snapshots/{id}")).await;
-            assert_eq!(now["problem"], "", "{now}");
-            (now["state"] == "good" && !now["content"].is_null()).then_some(now)
+        let snapshot = until_some(TIMEOUT, "a snapshot that was gone through", async || {
+            let current = app.get(&format!("/snapshots/{id}")).await;
+            assert_eq!(current["problem"], "", "{current}");
+            (current["state"] == "good" && !current["content"].is_null()).then_some(current)
         })
         .await;
         Self { cluster, snapshot }
     }
 
     fn host(&self, index: usize) -> &LabHost {
-        &self.cluster.site.lab.hosts()[index]
+        &self.cluster.env.lab.hosts()[index]
     }
 
     async fn exec(&self, index: usize, script: &str) -> String {
-        self.cluster.site.lab.exec(self.host(index), script).await
+        self.cluster.env.lab.exec(self.host(index), script).await
     }
 
-    async fn ask(&self, index: usize) -> (StatusCode, Value) {
+    async fn request_drill(&self, index: usize) -> (StatusCode, Value) {
         let path = format!("/snapshots/{}/drills", text(&self.snapshot["id"]));
-        let body = json!({"host": self.cluster.site.ids[index]});
-        self.cluster.site.app.request(Method::POST, &path, Some(body)).await
+        let body = json!({"host": self.cluster.env.host_ids[index]});
+        self.cluster.env.app.request(Method::POST, &path, Some(body)).await
     }
 
-    async fn begin(&self, index: usize) -> String {
-        let (status, drill) = self.ask(index).await;
+    async fn start_drill(&self, index: usize) -> String {
+        let (status, drill) = self.request_drill(index).await;
         assert_eq!(status, StatusCode::ACCEPTED, "{drill}");
         assert_eq!((&drill["host_name"], &drill["ended_at"]), (&json!(self.host(index).name), &Value::Null));
         text(&drill["id"])
     }
 
     async fn drill(&self, id: &str) -> Value {
-        self.cluster.site.app.get(&format!("/drills/{id}")).await
+        self.cluster.env.app.get(&format!("/drills/{id}")).await
     }
 
-    async fn ended(&self, id: &str) -> Value {
-        until_some(PATIENCE, "the drill ends", async || {
-            let now = self.drill(id).await;
-            (!now["ended_at"].is_null()).then_some(now)
+    async fn wait_for_drill(&self, id: &str) -> Value {
+        until_some(TIMEOUT, "the drill ends", async || {
+            let current = self.drill(id).await;
+            (!current["ended_at"].is_null()).then_some(current)
         })
         .await
     }
 
     /// It ended, and found what there was.
-    async fn well(&self, id: &str) {
-        let drill = self.ended(id).await;
+    async fn assert_succeeds(&self, id: &str) {
+        let drill = self.wait_for_drill(id).await;
         assert_eq!((&drill["problem"], &drill["left"]), (&json!(""), &json!(false)), "{drill}");
         assert_eq!(drill["content"], self.snapshot["content"]);
         assert!(text(&drill["recovered_millis"]).parse::<u64>().expect("a number") > 0, "{drill}");
     }
 
     /// Begins one that rests in the middle on this host.
-    async fn held(&self, index: usize) -> String {
-        self.cluster.site.lab.fake_program(self.host(index), "tar", HELD).await;
-        let id = self.begin(index).await;
+    async fn start_blocked_drill(&self, index: usize) -> String {
+        self.cluster.env.lab.fake_program(self.host(index), "tar", BLOCKING_TAR).await;
+        let id = self.start_drill(index).await;
         // The directory that tar fills is made right before.
-        let there = format!("test -d /var/lib/quorate-host/drills/{id}/bin && echo there || true");
-        until(PATIENCE, "the drill rests in the middle", async || self.exec(index, &there).await == "there\n").await;
+        let probe = format!("test -d /var/lib/quorate-host/drills/{id}/bin && echo there || true");
+        until(TIMEOUT, "the drill rests in the middle", async || self.exec(index, &probe).await == "there\n").await;
         id
     }
 
-    async fn nothing_is_left(&self, index: usize) {
-        assert_eq!(self.exec(index, ALL).await, "", "on {}", self.host(index).name);
+    async fn assert_cleaned_up(&self, index: usize) {
+        assert_eq!(self.exec(index, LIST_DRILL_ARTIFACTS).await, "", "on {}", self.host(index).name);
     }
 
     /// Which process the member is, and how often it was started.
-    async fn member(&self) -> String {
+    async fn member_process(&self) -> String {
         self.exec(0, "systemctl show -p MainPID -p NRestarts -p ActiveState etcd").await
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drill_beside_a_member_and_on_a_bare_host_finds_what_there_was_and_leaves_nothing() {
-    let stage = Stage::raise().await;
-    let before = stage.member().await;
+async fn drill_succeeds_next_to_a_member_and_on_a_bare_host_and_cleans_up() {
+    let fixture = DrillFixture::new().await;
+    let before = fixture.member_process().await;
     for index in [0, 1] {
-        stage.well(&stage.begin(index).await).await;
-        stage.nothing_is_left(index).await;
+        fixture.assert_succeeds(&fixture.start_drill(index).await).await;
+        fixture.assert_cleaned_up(index).await;
     }
-    assert_eq!(stage.member().await, before, "it was not touched");
+    assert_eq!(fixture.member_process().await, before, "it was not touched");
 
     // In the middle of one: who may see what, and what it may take.
-    let id = stage.held(1).await;
-    let room = format!("/var/lib/quorate-host/drills/{id}");
-    let modes = stage.exec(1, &format!("stat -c '%U %a' {room} {room}/snapshot.db {room}/etcd.tar.gz")).await;
+    let id = fixture.start_blocked_drill(1).await;
+    let scratch_dir = format!("/var/lib/quorate-host/drills/{id}");
+    let modes = fixture
+        .exec(1, &format!("stat -c '%U %a' {scratch_dir} {scratch_dir}/snapshot.db {scratch_dir}/etcd.tar.gz"))
+        .await;
     assert_eq!(modes, "root 700\nroot 600\nroot 600\n");
     let unit = format!("quorate-drill-{id}.service");
-    let bounds = "-p PrivateNetwork -p NoNewPrivileges -p CPUWeight -p IOWeight -p Nice -p OOMScoreAdjust";
-    let bounds = stage.exec(1, &format!("systemctl show {bounds} {unit} | sort")).await;
-    let wanted = "CPUWeight=10\nIOWeight=10\nNice=19\nNoNewPrivileges=yes\nOOMScoreAdjust=1000\nPrivateNetwork=yes\n";
-    assert_eq!(bounds, wanted);
-    let path = format!("/hosts/{}", stage.cluster.site.ids[1]);
-    let (status, refused) = stage.cluster.site.app.request(Method::DELETE, &path, None).await;
-    assert_eq!(status, StatusCode::CONFLICT, "{refused}");
-    assert!(text(&refused["title"]).contains("drill is running on"), "{refused}");
-    stage.cluster.site.app.post(&format!("/drills/{id}/cancel"), json!({})).await;
-    let drill = stage.ended(&id).await;
+    let limits = "-p PrivateNetwork -p NoNewPrivileges -p CPUWeight -p IOWeight -p Nice -p OOMScoreAdjust";
+    let limits = fixture.exec(1, &format!("systemctl show {limits} {unit} | sort")).await;
+    let expected = "CPUWeight=10\nIOWeight=10\nNice=19\nNoNewPrivileges=yes\nOOMScoreAdjust=1000\nPrivateNetwork=yes\n";
+    assert_eq!(limits, expected);
+    let path = format!("/hosts/{}", fixture.cluster.env.host_ids[1]);
+    let (status, rejection) = fixture.cluster.env.app.request(Method::DELETE, &path, None).await;
+    assert_eq!(status, StatusCode::CONFLICT, "{rejection}");
+    assert!(text(&rejection["title"]).contains("drill is running on"), "{rejection}");
+    fixture.cluster.env.app.post(&format!("/drills/{id}/cancel"), json!({})).await;
+    let drill = fixture.wait_for_drill(&id).await;
     assert_eq!((&drill["cancelled"], &drill["left"]), (&json!(true), &json!(false)), "{drill}");
     assert!(text(&drill["problem"]).starts_with("Cancelled by"), "{drill}");
-    stage.nothing_is_left(1).await;
-    let health = stage.cluster.site.app.get(&format!("/clusters/{}/backups", stage.cluster.id)).await;
+    fixture.assert_cleaned_up(1).await;
+    let health = fixture.cluster.env.app.get(&format!("/clusters/{}/backups", fixture.cluster.id)).await;
     assert_eq!(health["drill_problem"], "", "one that was cancelled says nothing");
 
     // A host that cannot take it is told where it was chosen.
-    let small =
+    let mount_small_disk =
         "mkdir -p /var/lib/quorate-host/drills && mount -t tmpfs -o size=64m small /var/lib/quorate-host/drills";
-    stage.exec(1, small).await;
-    let (status, refused) = stage.ask(1).await;
+    fixture.exec(1, mount_small_disk).await;
+    let (status, rejection) = fixture.request_drill(1).await;
     assert_eq!(
-        (status, &refused["fields"][0]["field"]),
+        (status, &rejection["fields"][0]["field"]),
         (StatusCode::UNPROCESSABLE_ENTITY, &json!("host")),
-        "{refused}"
+        "{rejection}"
     );
-    let why = text(&refused["fields"][0]["message"]);
-    assert!(why.contains("not enough free space") && why.contains(&stage.host(1).name), "{why}");
-    assert_eq!(stage.member().await, before, "it was never touched");
+    let reason = text(&rejection["fields"][0]["message"]);
+    assert!(reason.contains("not enough free space") && reason.contains(&fixture.host(1).name), "{reason}");
+    assert_eq!(fixture.member_process().await, before, "it was never touched");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_drill_survives_neither_a_host_without_power_nor_a_dead_console_and_nothing_of_it_stays() {
-    let mut stage = Stage::raise().await;
-    let lost = stage.held(1).await;
-    stage.cluster.site.lab.kill(&stage.host(1).clone()).await;
-    let drill = stage.ended(&lost).await;
+async fn soak_drill_is_cleaned_up_after_a_power_loss_or_console_crash() {
+    let mut fixture = DrillFixture::new().await;
+    let power_loss_drill = fixture.start_blocked_drill(1).await;
+    fixture.cluster.env.lab.kill(&fixture.host(1).clone()).await;
+    let drill = fixture.wait_for_drill(&power_loss_drill).await;
     let problem = text(&drill["problem"]);
     assert!(
         problem.contains(&format!(
             "The drill's files on {} will be removed when the host is reachable",
-            stage.host(1).name
+            fixture.host(1).name
         )),
         "{problem}"
     );
     assert_eq!(drill["left"], true);
-    let health = stage.cluster.site.app.get(&format!("/clusters/{}/backups", stage.cluster.id)).await;
+    let health = fixture.cluster.env.app.get(&format!("/clusters/{}/backups", fixture.cluster.id)).await;
     assert_eq!(health["drill_problem"], problem, "it is an alarm");
-    stage.cluster.site.lab.start(&stage.host(1).clone()).await;
+    fixture.cluster.env.lab.start(&fixture.host(1).clone()).await;
 
     // The next one there takes it away first.
-    stage.exec(1, "touch /var/tmp/go-on").await;
-    stage.well(&stage.begin(1).await).await;
-    stage.nothing_is_left(1).await;
-    assert_eq!(stage.drill(&lost).await["left"], false);
+    fixture.exec(1, "touch /var/tmp/go-on").await;
+    fixture.assert_succeeds(&fixture.start_drill(1).await).await;
+    fixture.assert_cleaned_up(1).await;
+    assert_eq!(fixture.drill(&power_loss_drill).await["left"], false);
 
-    let cut = stage.held(0).await;
-    let before = stage.member().await;
-    stage.cluster.site.app.kill().await;
-    assert!(stage.exec(0, ALL).await.contains(&cut), "it goes on, bounded by itself");
-    stage.exec(0, "touch /var/tmp/go-on").await;
-    stage.cluster.site.app.launch().await;
-    let drill = stage.ended(&cut).await;
+    let interrupted = fixture.start_blocked_drill(0).await;
+    let before = fixture.member_process().await;
+    fixture.cluster.env.app.kill().await;
+    assert!(fixture.exec(0, LIST_DRILL_ARTIFACTS).await.contains(&interrupted), "it goes on, bounded by itself");
+    fixture.exec(0, "touch /var/tmp/go-on").await;
+    fixture.cluster.env.app.launch().await;
+    let drill = fixture.wait_for_drill(&interrupted).await;
     assert!(drill["cancelled"] == true && text(&drill["problem"]).contains("the drill was restarted"), "{drill}");
-    until(PATIENCE, "the console that follows has removed it", async || stage.drill(&cut).await["left"] == false).await;
-    let again = text(&stage.cluster.site.app.get("/drills").await[0]["id"]);
-    assert_ne!(again, cut);
-    stage.well(&again).await;
-    stage.nothing_is_left(0).await;
-    assert_eq!(stage.member().await, before);
+    until(TIMEOUT, "the console that follows has removed it", async || {
+        fixture.drill(&interrupted).await["left"] == false
+    })
+    .await;
+    let restarted = text(&fixture.cluster.env.app.get("/drills").await[0]["id"]);
+    assert_ne!(restarted, interrupted);
+    fixture.assert_succeeds(&restarted).await;
+    fixture.assert_cleaned_up(0).await;
+    assert_eq!(fixture.member_process().await, before);
 }

@@ -1,10 +1,10 @@
 //! Three members that somebody else installed: they speak TLS with clients and each other, and want a login. What adopting them brings to
 //! light, and what can be done with them then, is the tests' business.
 
-use super::{PATIENCE, Site, cluster::Cluster};
+use super::{LabEnv, TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{
     app::text,
-    pki::{Pair, Pki},
+    pki::{PemPair, Pki},
 };
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -16,44 +16,44 @@ pub(super) const PASSWORD: &str = "marker-password-of-root";
 #[derive(Clone, Copy)]
 pub(super) enum Layout {
     /// `etcd.service` with the usual file.
-    Usual,
+    Standard,
     /// The same, and its log has a directory of its own.
-    LogElsewhere,
+    SeparateWal,
     /// Another unit, with a file that lies elsewhere.
     OtherUnit,
     /// `etcd.service` with variables.
-    Variables,
+    EnvironmentFile,
 }
 
 /// The members, not adopted yet.
-pub(super) struct Foreign {
-    pub(super) site: Site,
+pub(super) struct UnmanagedCluster {
+    pub(super) env: LabEnv,
     pub(super) pki: Pki,
-    client: Pair,
+    client: PemPair,
 }
 
-impl Foreign {
+impl UnmanagedCluster {
     /// On three hosts, in these layouts. The first one's unit is `etcd.service`.
     pub(super) async fn new(layouts: [Layout; 3]) -> Self {
-        let cluster = Cluster::of(3).await;
+        let cluster = LabCluster::with_members(3).await;
         cluster.run("uninstall_cluster", json!({"cluster": cluster.id})).await;
         let pki = Pki::new("the authority of somebody else");
-        let new = Self { site: cluster.site, client: pki.client("console"), pki };
+        let unmanaged = Self { env: cluster.env, client: pki.client("console"), pki };
         for (i, layout) in layouts.into_iter().enumerate() {
-            new.lay(i, layout).await;
+            unmanaged.install_member(i, layout).await;
         }
-        new.site.lab.exec(&new.site.lab.hosts()[0], "systemctl start etcd").await;
-        let etcdctl = new.etcdctl();
+        unmanaged.env.lab.exec(&unmanaged.env.lab.hosts()[0], "systemctl start etcd").await;
+        let etcdctl = unmanaged.etcdctl();
         let users = format!(
             "{etcdctl} user add root --new-user-password='{PASSWORD}' && {etcdctl} user grant-role root root && {etcdctl} auth enable"
         );
-        new.site.lab.exec(&new.site.lab.hosts()[0], &users).await;
-        new
+        unmanaged.env.lab.exec(&unmanaged.env.lab.hosts()[0], &users).await;
+        unmanaged
     }
 
     /// Where the member on this host listens.
     pub(super) fn url(&self, host: usize, port: u16) -> String {
-        format!("https://{}:{port}", self.site.lab.hosts()[host].address)
+        format!("https://{}:{port}", self.env.lab.hosts()[host].address)
     }
 
     /// The first member's, on its own host, without a login.
@@ -64,8 +64,8 @@ impl Foreign {
     }
 
     /// Puts files and unit of a member there, and starts it without waiting.
-    async fn lay(&self, i: usize, layout: Layout) {
-        let lab = &self.site.lab;
+    async fn install_member(&self, i: usize, layout: Layout) {
+        let lab = &self.env.lab;
         let host = &lab.hosts()[i];
         let pair = self.pki.member(&[&host.address, "localhost"]);
         for (name, text) in
@@ -112,17 +112,17 @@ impl Foreign {
         ]
         .map(|(name, value)| format!("ETCD_{name}={value}\n"))
         .to_vec();
-        let usual = |conf: String| {
+        let standard = |conf: String| {
             let unit = unit("Environment=ETCD_LOG_LEVEL=debug\n", "--config-file /etc/etcd/etcd.conf");
             ("etcd", unit, "/etc/etcd/etcd.conf", conf)
         };
         let (name, text, path, conf) = match layout {
-            Layout::Usual => usual(yaml("/srv/etcd")),
-            Layout::LogElsewhere => usual(yaml("/srv/etcd") + "wal-dir: /srv/wal\n"),
+            Layout::Standard => standard(yaml("/srv/etcd")),
+            Layout::SeparateWal => standard(yaml("/srv/etcd") + "wal-dir: /srv/wal\n"),
             Layout::OtherUnit => {
                 ("kv", unit("", "--config-file=/srv/kv/etcd.yml"), "/srv/kv/etcd.yml", yaml("/srv/kv/data"))
             }
-            Layout::Variables => {
+            Layout::EnvironmentFile => {
                 ("etcd", unit("EnvironmentFile=/etc/default/etcd\n", ""), "/etc/default/etcd", variables.concat())
             }
         };
@@ -145,20 +145,20 @@ impl Foreign {
     }
 
     /// At which field a request is refused, and why.
-    pub(super) async fn refused(&self, path: &str, body: Value) -> (String, String) {
-        let (status, problem) = self.site.app.request(Method::POST, path, Some(body)).await;
+    pub(super) async fn expect_field_error(&self, path: &str, body: Value) -> (String, String) {
+        let (status, problem) = self.env.app.request(Method::POST, path, Some(body)).await;
         assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
         (text(&problem["fields"][0]["field"]), text(&problem["fields"][0]["message"]))
     }
 
     /// Under management, with all that its members want from clients.
-    pub(super) async fn adopted(self) -> Cluster {
-        let access = self.site.app.post("/credentials", self.credentials()).await;
+    pub(super) async fn adopt(self) -> LabCluster {
+        let access = self.env.app.post("/credentials", self.credentials()).await;
         let params = json!({"name": "theirs", "endpoint": self.url(1, 2379), "access": access["id"]});
-        let operation = self.site.app.start_operation("adopt_cluster", params).await;
-        let id = text(&self.site.app.done(&operation, PATIENCE).await["summary"]["cluster"]);
-        let cluster = Cluster { site: self.site, id };
-        cluster.healthy(3).await;
+        let operation = self.env.app.start_operation("adopt_cluster", params).await;
+        let id = text(&self.env.app.wait_done(&operation, TIMEOUT).await["summary"]["cluster"]);
+        let cluster = LabCluster { env: self.env, id };
+        cluster.wait_healthy(3).await;
         cluster
     }
 }

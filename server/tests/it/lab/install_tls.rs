@@ -1,6 +1,6 @@
 //! Installing with mutual TLS, and the daily backup of a new cluster.
 
-use super::{PATIENCE, Site, cluster::Cluster, crash::sigkill_in_every_step, soak::ABORT};
+use super::{LabEnv, TIMEOUT, cluster::LabCluster, crash::sigkill_in_every_step, soak::ABORT_AFTER_ENV};
 use quorate_testkit::app::text;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -8,108 +8,108 @@ use serde_json::{Value, json};
 const ETCDCTL: &str = "etcdctl --endpoints=https://localhost:2379 --cacert=/etc/etcd/tls/ca.crt";
 const CERTIFICATE: &str = "--cert=/etc/etcd/tls/member.crt --key=/etc/etcd/tls/member.key";
 
-fn tls_params(site: &Site, name: &str) -> Value {
-    let mut params = site.install_params(name);
+fn tls_params(env: &LabEnv, name: &str) -> Value {
+    let mut params = env.install_params(name);
     params["scheme"] = json!("https");
     params
 }
 
-async fn etcdctl(site: &Site, host: usize, arguments: &str) -> String {
-    site.lab.exec(&site.lab.hosts()[host], &format!("{ETCDCTL} {CERTIFICATE} {arguments}")).await
+async fn etcdctl(env: &LabEnv, host: usize, arguments: &str) -> String {
+    env.lab.exec(&env.lab.hosts()[host], &format!("{ETCDCTL} {CERTIFICATE} {arguments}")).await
 }
 
 /// Fails unless each host's member serves the whole cluster and refuses clients and peers without a certificate.
-async fn assert_mutual_tls(site: &Site) {
-    for (index, host) in site.lab.hosts().iter().enumerate() {
-        assert_eq!(etcdctl(site, index, "member list").await.lines().count(), site.lab.hosts().len());
-        etcdctl(site, index, "endpoint health --cluster").await;
+async fn assert_mutual_tls(env: &LabEnv) {
+    for (index, host) in env.lab.hosts().iter().enumerate() {
+        assert_eq!(etcdctl(env, index, "member list").await.lines().count(), env.lab.hosts().len());
+        etcdctl(env, index, "endpoint health --cluster").await;
         for port in [2379, 2380] {
             let curl =
                 format!("curl -fsS --http1.1 --cacert /etc/etcd/tls/ca.crt https://{}:{port}/version", host.address);
-            assert!(!site.lab.try_exec(host, &curl).await.status.success(), "{curl}");
-            site.lab.exec(host, &format!("{curl} {}", CERTIFICATE.replace('=', " "))).await;
+            assert!(!env.lab.try_exec(host, &curl).await.status.success(), "{curl}");
+            env.lab.exec(host, &format!("{curl} {}", CERTIFICATE.replace('=', " "))).await;
         }
-        assert_eq!(site.lab.exec(host, "stat -c '%U %a' /etc/etcd/tls/member.key").await, "etcd 600\n");
+        assert_eq!(env.lab.exec(host, "stat -c '%U %a' /etc/etcd/tls/member.key").await, "etcd 600\n");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_tls_cluster_grows_is_backed_up_and_restores_to_a_new_tls_cluster() {
-    let site = Site::new(3).await;
-    let mut params = tls_params(&site, "demo");
+    let env = LabEnv::new(3).await;
+    let mut params = tls_params(&env, "demo");
     (params["reach"], params["daily_backup"]) = (json!("ssh"), json!(true));
-    let cluster = Cluster::install(site, 1, params).await;
-    let (site, app) = (&cluster.site, &cluster.site.app);
-    cluster.run("add_member", cluster.add(1)).await;
-    etcdctl(site, 1, "put kept yes").await;
+    let cluster = LabCluster::install(env, 1, params).await;
+    let (env, app) = (&cluster.env, &cluster.env.app);
+    cluster.run("add_member", cluster.add_params(1)).await;
+    etcdctl(env, 1, "put kept yes").await;
     assert_eq!(app.get(&format!("/clusters/{}/schedules", cluster.id)).await[0]["given"]["cron"], "0 2 * * *");
-    let snapshot = cluster.gone_through().await;
+    let snapshot = cluster.verified_snapshot().await;
 
-    let mut install = tls_params(site, "copy");
+    let mut install = tls_params(env, "copy");
     install["members"].as_array_mut().expect("members").drain(..2);
-    let done = cluster.run("restore_new", json!({"snapshot": snapshot, "install": install})).await;
-    assert!(!done.to_string().contains("PRIVATE KEY"));
-    assert_eq!(etcdctl(site, 2, "get kept --print-value-only").await, "yes\n");
-    let ca = async |host: usize| site.lab.exec(&site.lab.hosts()[host], "cat /etc/etcd/tls/ca.crt").await;
+    let restored = cluster.run("restore_new", json!({"snapshot": snapshot, "install": install})).await;
+    assert!(!restored.to_string().contains("PRIVATE KEY"));
+    assert_eq!(etcdctl(env, 2, "get kept --print-value-only").await, "yes\n");
+    let ca = async |host: usize| env.lab.exec(&env.lab.hosts()[host], "cat /etc/etcd/tls/ca.crt").await;
     assert_eq!(ca(0).await.trim(), ca(1).await.trim());
     assert_ne!(ca(0).await, ca(2).await, "each cluster has its own CA");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_sigkill_in_every_step_of_a_tls_install() {
-    let mut site = Site::new(3).await;
-    let operation = site.app.start_operation("install_cluster", tls_params(&site, "demo")).await;
-    sigkill_in_every_step(&mut site, &operation).await;
-    assert_mutual_tls(&site).await;
+    let mut env = LabEnv::new(3).await;
+    let operation = env.app.start_operation("install_cluster", tls_params(&env, "demo")).await;
+    sigkill_in_every_step(&mut env, &operation).await;
+    assert_mutual_tls(&env).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_tls_install_that_loses_a_host_is_rolled_back_or_retried() {
-    let mut site = Site::new(3).await;
-    let victim = site.lab.hosts()[1].clone();
+    let mut env = LabEnv::new(3).await;
+    let victim = env.lab.hosts()[1].clone();
     for (step, choice, outcome) in [("write_files", "undo", "unwound"), ("start", "retry", "done")] {
-        let params = tls_params(&site, "demo");
-        let plan = site.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
+        let params = tls_params(&env, "demo");
+        let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
         let index = plan["steps"].as_array().expect("steps").iter().position(|s| s["key"] == step).expect(step);
         // The console exits when the step begins, and returns to hosts of which one has lost power.
-        site.app.kill().await;
-        site.app.set_environment(ABORT, Some(&(2 * index + 1).to_string()));
-        site.app.launch().await;
-        let operation = site.app.start_operation("install_cluster", params).await;
-        site.app.ended(PATIENCE).await;
-        site.lab.kill(&victim).await;
-        site.app.set_environment(ABORT, None);
-        site.app.launch().await;
-        let stuck = site.app.rest(&operation, PATIENCE).await;
-        assert!(text(&stuck["summary"]["reason"]).contains(&victim.name), "{}", stuck["summary"]);
-        site.lab.start(&victim).await;
-        site.app.post(&format!("/operations/{operation}/{choice}"), json!({})).await;
-        let ended = site.app.rest(&operation, PATIENCE).await;
-        assert_eq!(ended["summary"]["state"], outcome, "{}", ended["summary"]);
+        env.app.kill().await;
+        env.app.set_environment(ABORT_AFTER_ENV, Some(&(2 * index + 1).to_string()));
+        env.app.launch().await;
+        let operation = env.app.start_operation("install_cluster", params).await;
+        env.app.wait_for_exit(TIMEOUT).await;
+        env.lab.kill(&victim).await;
+        env.app.set_environment(ABORT_AFTER_ENV, None);
+        env.app.launch().await;
+        let paused = env.app.wait_idle(&operation, TIMEOUT).await;
+        assert!(text(&paused["summary"]["reason"]).contains(&victim.name), "{}", paused["summary"]);
+        env.lab.start(&victim).await;
+        env.app.post(&format!("/operations/{operation}/{choice}"), json!({})).await;
+        let finished = env.app.wait_idle(&operation, TIMEOUT).await;
+        assert_eq!(finished["summary"]["state"], outcome, "{}", finished["summary"]);
         if choice == "undo" {
-            for host in site.lab.hosts() {
-                assert_eq!(site.lab.exec(host, "ls -d /etc/etcd /usr/bin/etcd 2>/dev/null; true").await, "");
+            for host in env.lab.hosts() {
+                assert_eq!(env.lab.exec(host, "ls -d /etc/etcd /usr/bin/etcd 2>/dev/null; true").await, "");
             }
         }
     }
-    assert_mutual_tls(&site).await;
+    assert_mutual_tls(&env).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_the_plan_warns_if_the_daily_backup_has_no_storage() {
-    let site = Site::new(1).await;
-    let mut params = site.install_params("demo");
+    let env = LabEnv::new(1).await;
+    let mut params = env.install_params("demo");
     params["daily_backup"] = json!(true);
     let warning = async || {
-        let plan = site.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
+        let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
         plan["checks"].as_array().expect("checks").iter().find(|check| check["name"] == "daily_backup").cloned()
     };
     assert_eq!(warning().await, None);
-    let storage = text(&site.app.get("/vaults").await[0]["id"]);
-    let (status, body) = site.app.request(Method::DELETE, &format!("/vaults/{storage}"), None).await;
+    let storage = text(&env.app.get("/vaults").await[0]["id"]);
+    let (status, body) = env.app.request(Method::DELETE, &format!("/vaults/{storage}"), None).await;
     assert!(status.is_success(), "{status} {body}");
     let check = warning().await.expect("a warning");
     assert!(check["verdict"] == "warn" && text(&check["answer"]).contains("backup storage"), "{check}");
-    let operation = site.app.start_operation("install_cluster", params.clone()).await;
-    site.app.done(&operation, PATIENCE).await;
+    let operation = env.app.start_operation("install_cluster", params.clone()).await;
+    env.app.wait_done(&operation, TIMEOUT).await;
 }

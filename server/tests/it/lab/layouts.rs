@@ -1,25 +1,25 @@
 //! Clusters that `end2end/lab/layouts.sh` builds without the console.
 
-use super::{PATIENCE, Site, cluster::Cluster};
+use super::{LabEnv, TIMEOUT, cluster::LabCluster};
 use quorate_testkit::app::text;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 /// The directory with the certificates and the `etcdctl` wrapper on each original member's host.
-const CLIENT: &str = "/root/client";
+const CLIENT_DIR: &str = "/root/client";
 
-impl Site {
+impl LabEnv {
     /// Registers `hosts` fresh hosts and builds a cluster on the first `members` of them. `layout` is a layout of
     /// `layouts.sh` with optional variants, such as `env-tls+fast`. The member on `lab3` is named `node3`.
     pub(super) async fn with_layout(layout: &str, hosts: usize, members: usize) -> Self {
-        let site = Self::new(hosts).await;
-        site.lab.build_layout(layout, members).await;
-        site
+        let env = Self::new(hosts).await;
+        env.lab.build_layout(layout, members).await;
+        env
     }
 
     /// Reads `ca.pem`, `ca.key`, `client.pem`, `client.key` or `password`. `None` if the layout has no such file.
     pub(super) async fn client_file(&self, name: &str) -> Option<String> {
-        let output = self.lab.try_exec(&self.lab.hosts()[0], &format!("cat {CLIENT}/{name}")).await;
+        let output = self.lab.try_exec(&self.lab.hosts()[0], &format!("cat {CLIENT_DIR}/{name}")).await;
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
@@ -32,7 +32,7 @@ impl Site {
         if let Some(password) = self.client_file("password").await {
             credentials.extend([("user".to_owned(), json!("root")), ("password".to_owned(), json!(password))]);
         }
-        let mut params = json!({"name": "adopted", "host": self.ids[0]});
+        let mut params = json!({"name": "adopted", "host": self.host_ids[0]});
         if !credentials.is_empty() {
             params["access"] = self.app.post("/credentials", credentials.into()).await["id"].clone();
         }
@@ -42,29 +42,29 @@ impl Site {
     /// Runs etcdctl on the first host with the layout's credentials, against the member on the host with this index.
     pub(super) async fn etcdctl(&self, host: usize, arguments: &str) -> String {
         let hosts = self.lab.hosts();
-        let scheme = format!("http$([ ! -e {CLIENT}/ca.pem ] || echo s)");
-        let script = format!("ENDPOINTS={scheme}://{}:2379 {CLIENT}/etcdctl {arguments}", hosts[host].address);
+        let scheme = format!("http$([ ! -e {CLIENT_DIR}/ca.pem ] || echo s)");
+        let script = format!("ENDPOINTS={scheme}://{}:2379 {CLIENT_DIR}/etcdctl {arguments}", hosts[host].address);
         self.lab.exec(&hosts[0], &script).await
     }
 }
 
-impl Cluster {
+impl LabCluster {
     /// Builds a layout as [`Site::with_layout`] does, and adopts it.
     pub(super) async fn adopted(layout: &str, hosts: usize, members: usize) -> Self {
-        let site = Site::with_layout(layout, hosts, members).await;
-        let operation = site.app.start_operation("adopt_cluster", site.adopt_params().await).await;
-        let id = text(&site.app.done(&operation, PATIENCE).await["summary"]["cluster"]);
-        let cluster = Self { site, id };
-        cluster.healthy(members).await;
+        let env = LabEnv::with_layout(layout, hosts, members).await;
+        let operation = env.app.start_operation("adopt_cluster", env.adopt_params().await).await;
+        let id = text(&env.app.wait_done(&operation, TIMEOUT).await["summary"]["cluster"]);
+        let cluster = Self { env, id };
+        cluster.wait_healthy(members).await;
         cluster
     }
 
     /// Gives the console the layout's CA with its key. Does nothing if the layout has no TLS.
     pub(super) async fn import_ca(&self) {
-        let Some(key) = self.site.client_file("ca.key").await else { return };
-        let body = json!({"certificate": self.site.client_file("ca.pem").await, "key": key});
-        let (status, answer) =
-            self.site.app.request(Method::PUT, &format!("/clusters/{}/ca", self.id), Some(body)).await;
-        assert!(status.is_success(), "importing the CA: {status} {answer}");
+        let Some(key) = self.env.client_file("ca.key").await else { return };
+        let body = json!({"certificate": self.env.client_file("ca.pem").await, "key": key});
+        let (status, response) =
+            self.env.app.request(Method::PUT, &format!("/clusters/{}/ca", self.id), Some(body)).await;
+        assert!(status.is_success(), "importing the CA: {status} {response}");
     }
 }

@@ -1,74 +1,73 @@
 //! Every operation on every layout of `layouts.sh`, judged by etcdctl and by a reboot of all members.
 
-use super::{PATIENCE, cluster::Cluster};
+use super::{TIMEOUT, cluster::LabCluster};
 use futures::{FutureExt, future::join_all};
-use quorate_testkit::{app::text, etcd::programs_for_console, lab::LabHost, until::until};
+use quorate_testkit::{app::text, etcd::link_etcd_binaries, lab::LabHost, until::until};
 use serde_json::{Value, json};
 use std::{panic::AssertUnwindSafe, time::Instant};
 
 const QUOTA: &str = "4294967296";
 
 /// An adopted cluster with the key `kept`. The first host always stays a member, because etcdctl runs there.
-struct Matrix {
-    cluster: Cluster,
+struct LayoutTest {
+    cluster: LabCluster,
     /// Indexes of the hosts that run members.
     members: Vec<usize>,
     snapshot: String,
 }
 
-impl Matrix {
+impl LayoutTest {
     async fn adopt(layout: &str, hosts: usize, members: usize) -> Self {
-        let cluster = Cluster::adopted(layout, hosts, members).await;
+        let cluster = LabCluster::adopted(layout, hosts, members).await;
         if let Some(version) = layout.split('+').find_map(|variant| variant.strip_prefix('v')) {
-            programs_for_console(cluster.site.app.data_dir(), version);
+            link_etcd_binaries(cluster.env.app.data_dir(), version);
         }
         cluster.import_ca().await;
-        cluster.site.etcdctl(0, "put kept yes").await;
-        let matrix = Self { cluster, members: (0..members).collect(), snapshot: String::new() };
+        cluster.env.etcdctl(0, "put kept yes").await;
+        let layout_test = Self { cluster, members: (0..members).collect(), snapshot: String::new() };
         if layout.starts_with("debian") {
-            matrix.exec(hosts - 1, "apt-get update").await;
+            layout_test.exec(hosts - 1, "apt-get update").await;
         }
-        matrix
+        layout_test
     }
 
     fn host(&self, index: usize) -> &LabHost {
-        &self.cluster.site.lab.hosts()[index]
+        &self.cluster.env.lab.hosts()[index]
     }
 
     async fn exec(&self, index: usize, script: &str) -> String {
-        self.cluster.site.lab.exec(self.host(index), script).await
+        self.cluster.env.lab.exec(self.host(index), script).await
     }
 
     async fn member_id(&self, index: usize) -> String {
         let view = self.cluster.view().await;
         let members = view["members"].as_array().expect("members");
-        let member = members.iter().find(|member| member["host"] == self.cluster.site.ids[index]);
+        let member = members.iter().find(|member| member["host"] == self.cluster.env.host_ids[index]);
         text(&member.unwrap_or_else(|| panic!("no member on host {index}: {view}"))["id"])
     }
 
     /// Exactly the expected members vote, and each one accepts a write and has the data.
-    async fn judge(&self) {
-        let site = &self.cluster.site;
-        let list = site.etcdctl(0, "member list").await;
+    async fn verify(&self) {
+        let env = &self.cluster.env;
+        let list = env.etcdctl(0, "member list").await;
         let voters = list.lines().filter(|line| line.contains(", started, ") && line.ends_with(", false"));
         assert_eq!((voters.count(), list.lines().count()), (self.members.len(), self.members.len()), "{list}");
         for &index in &self.members {
-            site.etcdctl(index, "--command-timeout=30s put written yes").await;
-            assert_eq!(site.etcdctl(index, "get kept --print-value-only").await, "yes\n", "on host {index}");
+            env.etcdctl(index, "--command-timeout=30s put written yes").await;
+            assert_eq!(env.etcdctl(index, "get kept --print-value-only").await, "yes\n", "on host {index}");
         }
-        self.cluster.healthy(self.members.len()).await;
+        self.cluster.wait_healthy(self.members.len()).await;
     }
 
-    async fn on_members(&self, script: &str) -> Vec<String> {
+    async fn exec_on_members(&self, script: &str) -> Vec<String> {
         join_all(self.members.iter().map(|&index| self.exec(index, script))).await
     }
 
     /// Waits until the console has stopped the former member on this host.
-    async fn retired(&self, index: usize) {
-        let (site, path) = (&self.cluster.site, format!("/hosts/{}", self.cluster.site.ids[index]));
-        until(PATIENCE, "the former member is retired", async || {
-            site.app.get(&format!("{path}/tasks")).await == json!([])
-                && site.app.get(&path).await["operation"].is_null()
+    async fn wait_until_retired(&self, index: usize) {
+        let (env, path) = (&self.cluster.env, format!("/hosts/{}", self.cluster.env.host_ids[index]));
+        until(TIMEOUT, "the former member is retired", async || {
+            env.app.get(&format!("{path}/tasks")).await == json!([]) && env.app.get(&path).await["operation"].is_null()
         })
         .await;
         let state = self.exec(index, "systemctl is-active etcd; systemctl is-enabled etcd; true").await;
@@ -76,8 +75,8 @@ impl Matrix {
     }
 
     async fn snapshot(&mut self) {
-        self.snapshot = self.cluster.gone_through().await;
-        let bundle = self.cluster.site.app.get(&format!("/snapshots/{}/bundle", self.snapshot)).await;
+        self.snapshot = self.cluster.verified_snapshot().await;
+        let bundle = self.cluster.env.app.get(&format!("/snapshots/{}/bundle", self.snapshot)).await;
         let members = bundle["members"].as_array().expect("members");
         let complete = members.iter().filter(|m| m["problem"] == "" && m["files"].to_string().contains(":2380"));
         assert_eq!(complete.count(), self.members.len(), "{bundle}");
@@ -85,12 +84,15 @@ impl Matrix {
 
     async fn rolling_restart(&self) {
         let invocation = "systemctl show --property=InvocationID etcd";
-        let before = self.on_members(invocation).await;
+        let before = self.exec_on_members(invocation).await;
         self.cluster.run("rolling_restart", json!({"cluster": self.cluster.id})).await;
-        assert!(self.on_members(invocation).await.iter().all(|id| !before.contains(id)), "a member was not restarted");
+        assert!(
+            self.exec_on_members(invocation).await.iter().all(|id| !before.contains(id)),
+            "a member was not restarted"
+        );
     }
 
-    async fn settings(&self) {
+    async fn edit_settings(&self) {
         self.cluster.run("edit_settings", json!({"cluster": self.cluster.id, "settings": {"quota": QUOTA}})).await;
         self.assert_quota().await;
     }
@@ -99,23 +101,23 @@ impl Matrix {
     async fn assert_quota(&self) {
         let log =
             "journalctl --output=cat _SYSTEMD_INVOCATION_ID=$(systemctl show --property=InvocationID --value etcd)";
-        for log in self.on_members(&format!("journalctl --sync; {log} | grep 'starting an etcd server'")).await {
+        for log in self.exec_on_members(&format!("journalctl --sync; {log} | grep 'starting an etcd server'")).await {
             assert!(log.contains(&format!("\"quota-backend-bytes\":{QUOTA}")), "{log}");
         }
     }
 
     async fn restore(&self) {
-        let site = &self.cluster.site;
-        site.etcdctl(0, "del kept").await;
-        site.etcdctl(0, "put later yes").await;
+        let env = &self.cluster.env;
+        env.etcdctl(0, "del kept").await;
+        env.etcdctl(0, "put later yes").await;
         let params = json!({"cluster": self.cluster.id, "snapshot": self.snapshot});
-        self.cluster.run_and_open("restore_in_place", params).await;
-        assert_eq!(site.etcdctl(0, "get later").await, "");
+        self.cluster.run_and_proceed("restore_in_place", params).await;
+        assert_eq!(env.etcdctl(0, "get later").await, "");
     }
 
     async fn add(&mut self, hosts: &[usize]) {
-        let mut params = self.cluster.add(hosts[0]);
-        params["members"] = hosts.iter().map(|&index| json!({"host": self.cluster.site.ids[index]})).collect();
+        let mut params = self.cluster.add_params(hosts[0]);
+        params["members"] = hosts.iter().map(|&index| json!({"host": self.cluster.env.host_ids[index]})).collect();
         self.cluster.run("add_member", params).await;
         self.members.extend(hosts);
     }
@@ -124,44 +126,44 @@ impl Matrix {
         let params = json!({"cluster": self.cluster.id, "member": self.member_id(index).await});
         self.cluster.run("remove_member", params).await;
         self.members.retain(|&member| member != index);
-        self.retired(index).await;
+        self.wait_until_retired(index).await;
     }
 
-    async fn replace(&mut self, failed: usize, new: usize) {
+    async fn replace(&mut self, failed: usize, replacement: usize) {
         let id = self.member_id(failed).await;
-        self.cluster.site.lab.kill(self.host(failed)).await;
-        self.cluster.voters(self.members.len() - 1, self.members.len()).await;
-        self.cluster.run("replace_member", self.cluster.replace(&id, new)).await;
+        self.cluster.env.lab.kill(self.host(failed)).await;
+        self.cluster.wait_for_voters(self.members.len() - 1, self.members.len()).await;
+        self.cluster.run("replace_member", self.cluster.replace_params(&id, replacement)).await;
         self.members.retain(|&member| member != failed);
-        self.members.push(new);
+        self.members.push(replacement);
     }
 
     /// All hosts but the first lose power. Returns those hosts.
     async fn recover_quorum(&mut self) -> Vec<usize> {
         let lost = self.members.split_off(1);
         for &index in &lost {
-            self.cluster.site.lab.kill(self.host(index)).await;
+            self.cluster.env.lab.kill(self.host(index)).await;
         }
-        let unfenced: Vec<&String> = lost.iter().map(|&index| &self.cluster.site.ids[index]).collect();
-        self.cluster.run_and_open("rescue_cluster", json!({"cluster": self.cluster.id, "unfenced": unfenced})).await;
+        let unfenced: Vec<&String> = lost.iter().map(|&index| &self.cluster.env.host_ids[index]).collect();
+        self.cluster.run_and_proceed("rescue_cluster", json!({"cluster": self.cluster.id, "unfenced": unfenced})).await;
         lost
     }
 
     /// The lost hosts boot with their old data, are fenced, and join again.
     async fn rejoin(&mut self, lost: &[usize]) {
-        join_all(lost.iter().map(|&index| self.cluster.site.lab.start(self.host(index)))).await;
-        join_all(lost.iter().map(|&index| self.retired(index))).await;
+        join_all(lost.iter().map(|&index| self.cluster.env.lab.start(self.host(index)))).await;
+        join_all(lost.iter().map(|&index| self.wait_until_retired(index))).await;
         self.add(lost).await;
     }
 
     async fn reboot(&self) {
-        let lab = &self.cluster.site.lab;
+        let lab = &self.cluster.env.lab;
         for &index in &self.members {
             lab.kill(self.host(index)).await;
         }
         join_all(self.members.iter().map(|&index| lab.start(self.host(index)))).await;
-        until(PATIENCE, "every member is ready", async || {
-            self.on_members("systemctl is-active etcd; true").await.iter().all(|state| state == "active\n")
+        until(TIMEOUT, "every member is ready", async || {
+            self.exec_on_members("systemctl is-active etcd; true").await.iter().all(|state| state == "active\n")
         })
         .await;
         self.assert_quota().await;
@@ -172,24 +174,24 @@ impl Matrix {
             "adopt" => {}
             "snapshot" => self.snapshot().await,
             "rolling restart" => self.rolling_restart().await,
-            "settings" => self.settings().await,
+            "settings" => self.edit_settings().await,
             "restore" => self.restore().await,
             "add" => self.add(&[3]).await,
             "remove" => self.remove(2).await,
             "replace" => self.replace(3, 2).await,
             "quorum recovery" => {
                 let lost = self.recover_quorum().await;
-                self.judge().await;
+                self.verify().await;
                 self.rejoin(&lost).await;
             }
             _ => self.reboot().await,
         }
-        self.judge().await;
+        self.verify().await;
     }
 
     /// Whether a failure has left the cluster unusable for further operations.
     async fn is_broken(&self) -> bool {
-        let operations = self.cluster.site.app.get("/operations").await;
+        let operations = self.cluster.env.app.get("/operations").await;
         let unfinished = |operation: &Value| operation["state"] != "done";
         operations.as_array().expect("operations").iter().any(unfinished)
             || self.cluster.view().await["tolerance"]["healthy"] != self.members.len()
@@ -198,7 +200,7 @@ impl Matrix {
 
 /// Continues after an operation that failed without harm, so that one run reports as much as possible.
 async fn all_operations(layout: &str) {
-    let mut matrix = Matrix::adopt(layout, 4, 3).await;
+    let mut layout_test = LayoutTest::adopt(layout, 4, 3).await;
     let mut failed = Vec::new();
     let operations = [
         "adopt",
@@ -216,56 +218,59 @@ async fn all_operations(layout: &str) {
         let started = Instant::now();
         if matches!(operation, "remove" | "replace") && failed.contains(&"add") {
             eprintln!("{layout}: {operation}: skipped");
-        } else if AssertUnwindSafe(matrix.run(operation)).catch_unwind().await.is_ok() {
+        } else if AssertUnwindSafe(layout_test.run(operation)).catch_unwind().await.is_ok() {
             eprintln!("{layout}: {operation}: passed in {:.1?}", started.elapsed());
         } else {
             eprintln!("{layout}: {operation}: FAILED");
             failed.push(operation);
-            assert!(!matrix.is_broken().await, "{layout}: {failed:?} failed; the remaining operations cannot run");
+            assert!(!layout_test.is_broken().await, "{layout}: {failed:?} failed; the remaining operations cannot run");
         }
     }
     assert!(failed.is_empty(), "{layout}: {failed:?} failed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_environment_file_cluster_with_tls_grows_is_restored_and_recovers_from_quorum_loss() {
-    let mut matrix = Matrix::adopt("env-tls+fast+no-loopback+secure-path", 3, 2).await;
-    matrix.add(&[2]).await;
-    matrix.judge().await;
-    matrix.run("snapshot").await;
-    matrix.run("restore").await;
-    matrix.recover_quorum().await;
-    matrix.judge().await;
+async fn env_file_tls_cluster_survives_add_restore_and_quorum_recovery() {
+    let mut layout_test = LayoutTest::adopt("env-tls+fast+no-loopback+secure-path", 3, 2).await;
+    layout_test.add(&[2]).await;
+    layout_test.verify().await;
+    layout_test.run("snapshot").await;
+    layout_test.run("restore").await;
+    layout_test.recover_quorum().await;
+    layout_test.verify().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_restore_of_flags_is_rolled_back_and_reverted_byte_for_byte_and_uninstall_keeps_the_files() {
-    let mut matrix = Matrix::adopt("flags+wal-dir", 2, 2).await;
-    matrix.run("snapshot").await;
+async fn soak_restore_rollback_revert_and_uninstall_keep_flag_files_intact() {
+    let mut layout_test = LayoutTest::adopt("flags+wal-dir", 2, 2).await;
+    layout_test.run("snapshot").await;
     let files = "find /etc/etcd /etc/systemd/system/etcd.service* -type f -exec sha256sum {} + | sort";
-    let before = matrix.on_members(files).await;
-    let (cluster, app) = (&matrix.cluster, &matrix.cluster.site.app);
-    cluster.site.etcdctl(0, "put later yes").await;
+    let before = layout_test.exec_on_members(files).await;
+    let (cluster, app) = (&layout_test.cluster, &layout_test.cluster.env.app);
+    cluster.env.etcdctl(0, "put later yes").await;
     let assert_unchanged = async || {
-        matrix.judge().await;
-        assert_eq!(cluster.site.etcdctl(0, "get later --print-value-only").await, "yes\n");
-        assert_eq!(matrix.on_members(files).await, before);
+        layout_test.verify().await;
+        assert_eq!(cluster.env.etcdctl(0, "get later --print-value-only").await, "yes\n");
+        assert_eq!(layout_test.exec_on_members(files).await, before);
     };
 
-    let params = json!({"cluster": cluster.id, "snapshot": matrix.snapshot});
+    let params = json!({"cluster": cluster.id, "snapshot": layout_test.snapshot});
     let restore = app.start_operation("restore_in_place", params.clone()).await;
-    assert_eq!(app.rest(&restore, PATIENCE).await["summary"]["state"], "waiting");
+    assert_eq!(app.wait_idle(&restore, TIMEOUT).await["summary"]["state"], "waiting");
     app.post(&format!("/operations/{restore}/undo"), json!({})).await;
-    assert_eq!(app.rest(&restore, PATIENCE).await["summary"]["state"], "unwound");
+    assert_eq!(app.wait_idle(&restore, TIMEOUT).await["summary"]["state"], "unwound");
     assert_unchanged().await;
 
-    cluster.run_and_open("restore_in_place", params).await;
+    cluster.run_and_proceed("restore_in_place", params).await;
     cluster.run("return_from_restore", json!({"cluster": cluster.id})).await;
     assert_unchanged().await;
 
     cluster.run("uninstall_cluster", json!({"cluster": cluster.id})).await;
-    assert_eq!(matrix.on_members(files).await, before);
-    assert_eq!(matrix.on_members("ls /srv/fast/wal; ls -d /var/lib/etcd/member 2>/dev/null; true").await, ["", ""]);
+    assert_eq!(layout_test.exec_on_members(files).await, before);
+    assert_eq!(
+        layout_test.exec_on_members("ls /srv/fast/wal; ls -d /var/lib/etcd/member 2>/dev/null; true").await,
+        ["", ""]
+    );
 }
 
 macro_rules! layouts {

@@ -1,6 +1,6 @@
 //! A real Patroni with PostgreSQL on this machine, which `make soak` installs, against a cluster in the lab.
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use quorate_domain::connect::{CA_FILE, CERTIFICATE_FILE, Connection, KEY_FILE};
 use quorate_testkit::{app::text, lab::Lab, until::until};
 use serde_json::Value;
@@ -22,7 +22,7 @@ pub(super) const LOGIN: (&str, &str) = ("patroni", "a-password-for-the-test");
 /// One primary, and one database session that commits until it is interrupted.
 pub(super) struct Patroni {
     dir: TempDir,
-    programs: PathBuf,
+    bin_dir: PathBuf,
     postgres: PathBuf,
     /// Of the REST API and of PostgreSQL.
     ports: [u16; 2],
@@ -32,22 +32,22 @@ pub(super) struct Patroni {
 
 impl Patroni {
     /// The directory of the programs from PyPI.
-    pub(super) fn current(lab: &Lab) -> PathBuf {
+    pub(super) fn pypi_bin_dir(lab: &Lab) -> PathBuf {
         lab.dir().join("cache/patroni/bin")
     }
 
     /// The directory of the programs from Debian's package.
-    pub(super) fn debian() -> PathBuf {
+    pub(super) fn debian_bin_dir() -> PathBuf {
         "/usr/bin".into()
     }
 
-    pub(super) async fn start(programs: PathBuf, endpoints: &[String], login: Option<(&str, &str)>) -> Self {
+    pub(super) async fn start(bin_dir: PathBuf, endpoints: &[String], login: Option<(&str, &str)>) -> Self {
         let versions = fs::read_dir("/usr/lib/postgresql").expect("PostgreSQL, which `make soak` installs");
         let postgres = versions.flatten().map(|entry| entry.path().join("bin")).find(|bin| bin.join("initdb").exists());
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
         let mut patroni = Self {
             dir: tempfile::tempdir().expect("a directory"),
-            programs,
+            bin_dir,
             postgres: postgres.expect("initdb"),
             ports: listeners.map(|listener| listener.local_addr().expect("an address").port()),
             agent: None,
@@ -57,7 +57,7 @@ impl Patroni {
             chown(patroni.dir.path(), Some(NOBODY), Some(NOBODY)).expect("chown");
         }
         patroni.launch(endpoints, login);
-        patroni.renews_the_lock().await;
+        patroni.wait_for_lock_renewal().await;
         patroni.query("create table commits ()");
         let script = patroni.dir.path().join("session.sql");
         fs::write(&script, "insert into commits default values \\watch 0.1\n").expect("written");
@@ -80,13 +80,13 @@ impl Patroni {
         );
         fs::write(self.dir.path().join("patroni.yml"), configuration).expect("written");
         let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("a log");
-        let mut command = self.command(self.programs.join("patroni"));
+        let mut command = self.command(self.bin_dir.join("patroni"));
         command.arg("patroni.yml").stdout(log.try_clone().expect("a handle")).stderr(log);
         self.agent = Some(command.spawn().expect("Patroni, which `make soak` installs"));
     }
 
     /// The procedure in the manual: in maintenance mode, Patroni restarts without PostgreSQL.
-    pub(super) async fn switch(&mut self, endpoints: &[String], issued: &Value) {
+    pub(super) async fn switch_endpoints(&mut self, endpoints: &[String], issued: &Value) {
         self.patronictl("pause");
         let mut agent = self.agent.take().expect("Patroni runs");
         run(Command::new("sh").args(["-c", &format!("kill {}", agent.id())]));
@@ -95,25 +95,25 @@ impl Patroni {
             fs::write(self.dir.path().join(file), text(&issued[field])).expect("written");
         }
         self.launch(endpoints, Some(LOGIN));
-        self.renews_the_lock().await;
+        self.wait_for_lock_renewal().await;
         self.patronictl("resume");
         self.assert_undisturbed().await;
     }
 
     fn patronictl(&self, action: &str) {
-        run(self.command(self.programs.join("patronictl")).args(["-c", "patroni.yml", action, "--wait"]));
+        run(self.command(self.bin_dir.join("patronictl")).args(["-c", "patroni.yml", action, "--wait"]));
     }
 
     /// Waits for two more cycles in which Patroni updated its leader key.
-    async fn renews_the_lock(&self) {
+    async fn wait_for_lock_renewal(&self) {
         let cycles = || self.log().matches("the leader with the lock").count();
-        let wanted = cycles() + 2;
-        until(PATIENCE, "Patroni holds the leader lock", async || cycles() >= wanted).await;
+        let expected = cycles() + 2;
+        until(TIMEOUT, "Patroni holds the leader lock", async || cycles() >= expected).await;
     }
 
     pub(super) async fn assert_undisturbed(&mut self) {
         let before = self.query("select count(*) from commits");
-        self.renews_the_lock().await;
+        self.wait_for_lock_renewal().await;
         assert!(!self.log().to_lowercase().contains("demot"), "the primary was demoted");
         assert_eq!(self.session.as_mut().expect("a session").try_wait().expect("a status"), None, "the session ended");
         assert_ne!(self.query("select count(*) from commits"), before, "nothing was committed");

@@ -29,7 +29,7 @@ fn quorate_read_only(dir: &Path, args: &[&str]) -> Output {
 }
 
 #[test]
-fn a_data_directory_that_is_read_only_is_named_and_nothing_starts() {
+fn read_only_data_directory_is_reported_and_nothing_starts() {
     let commands: [&[&str]; 3] = [
         &["serve", "--listen", "127.0.0.1:0"],
         &["migrate"],
@@ -37,17 +37,17 @@ fn a_data_directory_that_is_read_only_is_named_and_nothing_starts() {
     ];
     let (empty, used) = (tempfile::tempdir().expect("dir"), tempfile::tempdir().expect("dir"));
     let migrate = |dir: &Path| {
-        let done = Command::new(env!("CARGO_BIN_EXE_quorate")).args(["migrate", "--data-dir"]).arg(dir).output();
-        assert!(done.expect("run").status.success());
+        let output = Command::new(env!("CARGO_BIN_EXE_quorate")).args(["migrate", "--data-dir"]).arg(dir).output();
+        assert!(output.expect("run").status.success());
     };
     migrate(used.path());
     for dir in [empty.path(), used.path()] {
         for args in commands {
             let output = quorate_read_only(dir, args);
-            let words = String::from_utf8_lossy(&output.stderr);
-            assert!(!output.status.success(), "{args:?}: {words}");
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            assert!(!output.status.success(), "{args:?}: {stderr}");
             assert_eq!(
-                words, "quorate: the database is read-only; check the data directory's owner, permissions and mount\n",
+                stderr, "quorate: the database is read-only; check the data directory's owner, permissions and mount\n",
                 "{args:?}"
             );
         }

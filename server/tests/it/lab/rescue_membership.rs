@@ -1,17 +1,17 @@
 //! Quorum recovery of clusters with a voter that was added by hand and never started.
 
-use super::{PATIENCE, cluster::Cluster};
+use super::{TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{app::text, until::until};
 use serde_json::{Value, json};
 
 /// Nothing listens on this port of the host itself.
-const UNSTARTED: &str = "http://127.0.0.1:12380";
+const UNSTARTED_PEER_URL: &str = "http://127.0.0.1:12380";
 
-impl Cluster {
+impl LabCluster {
     pub(super) async fn add_unstarted_voter(&self) {
         // etcd refuses until all members have been connected for five seconds.
-        let (lab, add) = (&self.site.lab, format!("etcdctl member add ghost --peer-urls={UNSTARTED}"));
-        until(PATIENCE, "etcd accepts the member", async || {
+        let (lab, add) = (&self.env.lab, format!("etcdctl member add ghost --peer-urls={UNSTARTED_PEER_URL}"));
+        until(TIMEOUT, "etcd accepts the member", async || {
             let output = lab.try_exec(&lab.hosts()[0], &add).await;
             String::from_utf8_lossy(&output.stdout).contains("added to cluster")
         })
@@ -19,15 +19,15 @@ impl Cluster {
     }
 
     async fn assert_recoverable(&self) {
-        let left = self.site.app.get(&format!("/clusters/{}/survivors", self.id)).await;
-        let found = (&left["comes_back"], &left["membership"]["other_voters"]);
-        assert_eq!(found, (&Value::Null, &json!([UNSTARTED])), "{left}");
+        let survivors = self.env.app.get(&format!("/clusters/{}/survivors", self.id)).await;
+        let actual = (&survivors["comes_back"], &survivors["membership"]["other_voters"]);
+        assert_eq!(actual, (&Value::Null, &json!([UNSTARTED_PEER_URL])), "{survivors}");
     }
 
-    async fn health_becomes(&self, ending: &str) {
-        until(PATIENCE, ending, async || {
-            let status = self.site.app.get(&format!("/clusters/{}/status", self.id)).await;
-            status["health"]["level"] == "no_quorum" && text(&status["health"]["text"]).ends_with(ending)
+    async fn wait_for_no_quorum(&self, text_suffix: &str) {
+        until(TIMEOUT, text_suffix, async || {
+            let status = self.env.app.get(&format!("/clusters/{}/status", self.id)).await;
+            status["health"]["level"] == "no_quorum" && text(&status["health"]["text"]).ends_with(text_suffix)
         })
         .await;
     }
@@ -35,35 +35,35 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_member_with_an_unstarted_voter_is_recovered_even_if_etcd_does_not_stop() {
-    let cluster = Cluster::on(1, 1).await;
-    cluster.on_first("etcdctl put app/3 value-3").await;
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    cluster.exec_on_first("etcdctl put app/3 value-3").await;
     // etcd ignores this signal, and systemd would wait for ever.
     let hang = "printf '[Service]\\nKillSignal=SIGWINCH\\nTimeoutStopSec=infinity\\n' \
                 >/etc/systemd/system/etcd.service.d/hang.conf && systemctl daemon-reload";
-    cluster.on_first(hang).await;
+    cluster.exec_on_first(hang).await;
     cluster.add_unstarted_voter().await;
-    cluster.health_becomes("1 of 2 voters reachable, 2 needed").await;
+    cluster.wait_for_no_quorum("1 of 2 voters reachable, 2 needed").await;
     cluster.assert_recoverable().await;
 
-    let app = &cluster.site.app;
+    let app = &cluster.env.app;
     let operation = app.start_operation("rescue_cluster", json!({"cluster": cluster.id})).await;
-    let waiting = app.rest(&operation, PATIENCE).await;
+    let waiting = app.wait_idle(&operation, TIMEOUT).await;
     assert_eq!(waiting["summary"]["state"], "waiting", "{}", waiting["summary"]);
-    cluster.on_first("rm /etc/systemd/system/etcd.service.d/hang.conf && systemctl daemon-reload").await;
+    cluster.exec_on_first("rm /etc/systemd/system/etcd.service.d/hang.conf && systemctl daemon-reload").await;
     app.post(&format!("/operations/{operation}/proceed"), json!({})).await;
-    app.done(&operation, PATIENCE).await;
-    assert_eq!(cluster.on_first("etcdctl member list").await.lines().count(), 1);
-    assert_eq!(cluster.on_first("etcdctl get app/3 --print-value-only").await, "value-3\n");
+    app.wait_done(&operation, TIMEOUT).await;
+    assert_eq!(cluster.exec_on_first("etcdctl member list").await.lines().count(), 1);
+    assert_eq!(cluster.exec_on_first("etcdctl get app/3 --print-value-only").await, "value-3\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_two_of_four_voters_are_recovered_whether_they_run_or_not() {
-    let cluster = Cluster::of(3).await;
-    let lab = &cluster.site.lab;
-    cluster.on_first("etcdctl put app/3 value-3").await;
+    let cluster = LabCluster::with_members(3).await;
+    let lab = &cluster.env.lab;
+    cluster.exec_on_first("etcdctl put app/3 value-3").await;
     cluster.add_unstarted_voter().await;
     lab.kill(&lab.hosts()[2]).await;
-    cluster.health_becomes("2 of 4 voters reachable, 3 needed").await;
+    cluster.wait_for_no_quorum("2 of 4 voters reachable, 3 needed").await;
     cluster.assert_recoverable().await;
     // The member list now has to come from a database.
     for host in &lab.hosts()[..2] {
@@ -71,7 +71,9 @@ async fn soak_two_of_four_voters_are_recovered_whether_they_run_or_not() {
             .await;
     }
     cluster.assert_recoverable().await;
-    cluster.run_and_open("rescue_cluster", json!({"cluster": cluster.id, "unfenced": &cluster.site.ids[2..]})).await;
-    assert_eq!(cluster.on_first("etcdctl member list").await.lines().count(), 2);
-    assert_eq!(cluster.on_first("etcdctl get app/3 --print-value-only").await, "value-3\n");
+    cluster
+        .run_and_proceed("rescue_cluster", json!({"cluster": cluster.id, "unfenced": &cluster.env.host_ids[2..]}))
+        .await;
+    assert_eq!(cluster.exec_on_first("etcdctl member list").await.lines().count(), 2);
+    assert_eq!(cluster.exec_on_first("etcdctl get app/3 --print-value-only").await, "value-3\n");
 }

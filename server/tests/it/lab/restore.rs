@@ -1,68 +1,71 @@
 //! A restore in place by the real console: two people begin it at once, and it dies in every step. What comes back is the operations'
 //! own lab tests' business.
 
-use super::{PATIENCE, cluster::Cluster, crash::sigkill_in_every_step};
+use super::{TIMEOUT, cluster::LabCluster, crash::sigkill_in_every_step};
 use quorate_testkit::{
     app::text,
-    etcd::{VERSION, programs_for_console},
+    etcd::{VERSION, link_etcd_binaries},
     until::until_some,
 };
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-impl Cluster {
+impl LabCluster {
     /// Five keys, a snapshot of them that was gone through, and nothing of them afterwards; parameters of a restore.
-    pub(super) async fn damaged(&self) -> Value {
-        let first = &self.site.lab.hosts()[0];
+    pub(super) async fn prepare_restore(&self) -> Value {
+        let first = &self.env.lab.hosts()[0];
         for n in 0..5 {
-            self.site.lab.exec(first, &format!("etcdctl put app/{n} value-{n}")).await;
+            self.env.lab.exec(first, &format!("etcdctl put app/{n} value-{n}")).await;
         }
-        let snapshot = self.gone_through().await;
-        self.damage().await;
+        let snapshot = self.verified_snapshot().await;
+        self.change_keys().await;
         json!({"cluster": self.id, "snapshot": snapshot, "bump": {"by": "revisions", "number": "1000000"}})
     }
 
     /// A new snapshot in the console's own vault, once all that is in it is known. For one call a console.
-    pub(super) async fn gone_through(&self) -> String {
-        let app = &self.site.app;
-        programs_for_console(app.data_dir(), VERSION);
+    pub(super) async fn verified_snapshot(&self) -> String {
+        let app = &self.env.app;
+        link_etcd_binaries(app.data_dir(), VERSION);
         let id = text(&app.post(&format!("/clusters/{}/snapshots", self.id), json!({})).await["id"]);
-        until_some(PATIENCE, "a snapshot that was gone through", async || {
-            let now = app.get(&format!("/snapshots/{id}")).await;
-            assert_eq!((&now["problem"], now["state"] == "failed"), (&json!(""), false), "{now}");
-            (now["state"] == "good" && !now["content"].is_null()).then_some(())
+        until_some(TIMEOUT, "a snapshot that was gone through", async || {
+            let current = app.get(&format!("/snapshots/{id}")).await;
+            assert_eq!((&current["problem"], current["state"] == "failed"), (&json!(""), false), "{current}");
+            (current["state"] == "good" && !current["content"].is_null()).then_some(())
         })
         .await;
         id
     }
 
     /// What a restore brings back goes, and what it takes comes.
-    pub(super) async fn damage(&self) {
-        let first = &self.site.lab.hosts()[0];
+    pub(super) async fn change_keys(&self) {
+        let first = &self.env.lab.hosts()[0];
         let script = "etcdctl del app/ --prefix && etcdctl put later written-after-the-snapshot";
-        self.site.lab.exec(first, script).await;
+        self.env.lab.exec(first, script).await;
     }
 
     /// It has what the snapshot had, and nothing of the operation is left on its hosts.
     pub(super) async fn assert_restored(&self) {
-        let lab = &self.site.lab;
+        let lab = &self.env.lab;
         let first = &lab.hosts()[0];
         assert_eq!(lab.exec(first, "etcdctl get app/3 --print-value-only").await, "value-3\n");
         assert_eq!(lab.exec(first, "etcdctl get later").await, "");
         for host in lab.hosts() {
             let conf = lab.exec(host, "cat /etc/etcd/etcd.conf").await;
             assert!(conf.contains("initial-cluster-state: 'existing'") && !conf.contains("127.0.0.1"), "{conf}");
-            let left = "ls -A /etc/systemd/system/etcd.service.d /var/lib/etcd; ls /var/lib/quorate-host/jobs 2>/dev/null; true";
-            let left = lab.exec(host, left).await;
-            assert!(!left.contains("hold") && !left.contains(".restore") && !left.contains("quorate-o"), "{left}");
+            let listing = "ls -A /etc/systemd/system/etcd.service.d /var/lib/etcd; ls /var/lib/quorate-host/jobs 2>/dev/null; true";
+            let listing = lab.exec(host, listing).await;
+            assert!(
+                !listing.contains("hold") && !listing.contains(".restore") && !listing.contains("quorate-o"),
+                "{listing}"
+            );
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_who_restore_at_once_one_is_refused_and_sigkill_in_every_step_costs_nothing_but_time() {
-    let mut cluster = Cluster::of(3).await;
-    let params = cluster.damaged().await;
+async fn restore_starts_only_once_and_survives_sigkill_in_every_step() {
+    let mut cluster = LabCluster::with_members(3).await;
+    let params = cluster.prepare_restore().await;
     let start = async || {
         let plan = cluster.plan("restore_in_place", params.clone()).await;
         let body = json!({
@@ -71,18 +74,18 @@ async fn of_two_who_restore_at_once_one_is_refused_and_sigkill_in_every_step_cos
             "digest": plan["digest"],
             "confirm": plan["confirm"],
         });
-        cluster.site.app.request(Method::POST, "/operations", Some(body)).await
+        cluster.env.app.request(Method::POST, "/operations", Some(body)).await
     };
-    let (one, other) = tokio::join!(start(), start());
-    let (won, lost) = if one.0.is_success() { (one, other) } else { (other, one) };
-    assert_eq!((won.0, lost.0), (StatusCode::ACCEPTED, StatusCode::CONFLICT), "{} {}", won.1, lost.1);
-    let operation = text(&won.1["operation"]);
-    assert!(text(&lost.1["title"]).contains(&operation), "it is named: {}", lost.1);
+    let (first, second) = tokio::join!(start(), start());
+    let (winner, loser) = if first.0.is_success() { (first, second) } else { (second, first) };
+    assert_eq!((winner.0, loser.0), (StatusCode::ACCEPTED, StatusCode::CONFLICT), "{} {}", winner.1, loser.1);
+    let operation = text(&winner.1["operation"]);
+    assert!(text(&loser.1["title"]).contains(&operation), "it is named: {}", loser.1);
 
-    sigkill_in_every_step(&mut cluster.site, &operation).await;
-    cluster.healthy(3).await;
+    sigkill_in_every_step(&mut cluster.env, &operation).await;
+    cluster.wait_healthy(3).await;
     cluster.assert_restored().await;
-    let of_kind = cluster.site.app.get("/operations").await;
-    let restores = of_kind.as_array().expect("rows").iter().filter(|row| row["kind"] == "restore_in_place");
+    let operations = cluster.env.app.get("/operations").await;
+    let restores = operations.as_array().expect("rows").iter().filter(|row| row["kind"] == "restore_in_place");
     assert_eq!(restores.count(), 1);
 }

@@ -1,6 +1,6 @@
 //! Restore and recovery of unusual data: empty, full, very large, or with v2 keys.
 
-use super::{PATIENCE, Site, cluster::Cluster};
+use super::{LabEnv, TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{app::text, until::until_some};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -8,109 +8,109 @@ use std::time::Duration;
 
 const SMALL_QUOTA: u64 = 16 << 20;
 
-async fn with_quota(hosts: usize, members: usize, quota: u64) -> Cluster {
-    let site = Site::new(hosts).await;
-    let mut params = site.install_params("demo");
+async fn with_quota(hosts: usize, members: usize, quota: u64) -> LabCluster {
+    let env = LabEnv::new(hosts).await;
+    let mut params = env.install_params("demo");
     params["quota"] = json!(quota.to_string());
-    Cluster::install(site, members, params).await
+    LabCluster::install(env, members, params).await
 }
 
 /// Writes 1 MB values until etcd raises NOSPACE. `key` is a shell word in which `$n` counts the writes.
-async fn fill(cluster: &Cluster, key: &str) {
+async fn fill_to_nospace(cluster: &LabCluster, key: &str) {
     let script = format!(
         "n=0; while yes | head -c 1000000 | etcdctl put {key} >/dev/null 2>&1; do n=$((n + 1)); done; etcdctl alarm list"
     );
-    assert!(cluster.on_first(&script).await.contains("NOSPACE"));
+    assert!(cluster.exec_on_first(&script).await.contains("NOSPACE"));
 }
 
 fn warning(plan: &Value, name: &str) -> String {
     let checks = plan["checks"].as_array().expect("checks");
-    let found = checks.iter().find(|check| check["name"] == name && check["verdict"] == "warn");
-    text(&found.unwrap_or_else(|| panic!("no warning {name} in {checks:?}"))["answer"])
+    let check = checks.iter().find(|check| check["name"] == name && check["verdict"] == "warn");
+    text(&check.unwrap_or_else(|| panic!("no warning {name} in {checks:?}"))["answer"])
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_of_a_cluster_that_was_never_written_to_is_restored() {
-    let cluster = Cluster::on(1, 1).await;
+    let cluster = LabCluster::with_hosts(1, 1).await;
     // The installation's test write leaves a revision behind.
     let reset = "systemctl stop etcd && rm -r /var/lib/etcd/member \
                  && sed -i \"/^initial-cluster-state/s/existing/new/\" /etc/etcd/etcd.conf && systemctl start etcd";
-    cluster.on_first(reset).await;
-    until_some(PATIENCE, "the console sees the empty cluster", async || {
+    cluster.exec_on_first(reset).await;
+    until_some(TIMEOUT, "the console sees the empty cluster", async || {
         let member = cluster.view().await["members"][0].clone();
         (member["status"]["revision"] == "1" && member["reachability"]["state"] == "answering").then_some(())
     })
     .await;
-    let snapshot = cluster.gone_through().await;
-    cluster.damage().await;
-    cluster.run_and_open("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
-    assert_eq!(cluster.on_first("etcdctl get '' --from-key").await, "");
+    let snapshot = cluster.verified_snapshot().await;
+    cluster.change_keys().await;
+    cluster.run_and_proceed("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
+    assert_eq!(cluster.exec_on_first("etcdctl get '' --from-key").await, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_inherited_nospace_alarm_is_shown_and_cleared_before_clients_are_let_in() {
     let cluster = with_quota(1, 1, SMALL_QUOTA).await;
-    let app = &cluster.site.app;
-    fill(&cluster, "big").await;
-    let restore = json!({"cluster": cluster.id, "snapshot": cluster.gone_through().await});
+    let app = &cluster.env.app;
+    fill_to_nospace(&cluster, "big").await;
+    let restore = json!({"cluster": cluster.id, "snapshot": cluster.verified_snapshot().await});
     let plan = cluster.plan("restore_in_place", restore.clone()).await;
     assert!(warning(&plan, "inherited_alarms").contains("NOSPACE"));
     let operation = app.start_operation("restore_in_place", restore).await;
-    let waiting = app.rest(&operation, PATIENCE).await;
+    let waiting = app.wait_idle(&operation, TIMEOUT).await;
     assert_eq!(waiting["summary"]["state"], "waiting", "{}", waiting["summary"]);
-    assert_eq!(cluster.on_first("etcdctl alarm list").await, "");
+    assert_eq!(cluster.exec_on_first("etcdctl alarm list").await, "");
     app.post(&format!("/operations/{operation}/proceed"), json!({})).await;
-    app.done(&operation, PATIENCE).await;
-    assert_eq!(cluster.on_first("etcdctl get big --print-value-only | wc -c").await, "1000001\n");
-    cluster.on_first("for n in 1 2 3 4; do yes | head -c 1000000 | etcdctl put big || exit; done").await;
+    app.wait_done(&operation, TIMEOUT).await;
+    assert_eq!(cluster.exec_on_first("etcdctl get big --print-value-only | wc -c").await, "1000001\n");
+    cluster.exec_on_first("for n in 1 2 3 4; do yes | head -c 1000000 | etcdctl put big || exit; done").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_nospace_is_cleared_by_a_restore_to_a_new_cluster_and_by_recovery() {
     let cluster = with_quota(2, 1, SMALL_QUOTA).await;
-    let (site, second) = (&cluster.site, &cluster.site.lab.hosts()[1]);
-    fill(&cluster, "big").await;
-    let mut install = site.install_params("copy");
+    let (env, second) = (&cluster.env, &cluster.env.lab.hosts()[1]);
+    fill_to_nospace(&cluster, "big").await;
+    let mut install = env.install_params("copy");
     install["members"].as_array_mut().expect("members").remove(0);
-    let restore = json!({"snapshot": cluster.gone_through().await, "install": install});
+    let restore = json!({"snapshot": cluster.verified_snapshot().await, "install": install});
     assert!(warning(&cluster.plan("restore_new", restore.clone()).await, "inherited_alarms").contains("NOSPACE"));
     cluster.run("restore_new", restore).await;
-    assert_eq!(site.lab.exec(second, "etcdctl alarm list; etcdctl put a b").await, "OK\n");
+    assert_eq!(env.lab.exec(second, "etcdctl alarm list; etcdctl put a b").await, "OK\n");
 
     cluster.add_unstarted_voter().await;
     let recovery = json!({"cluster": cluster.id, "bump": {"by": "not"}});
     assert!(warning(&cluster.plan("rescue_cluster", recovery.clone()).await, "inherited_alarms").contains("NOSPACE"));
-    cluster.run_and_open("rescue_cluster", recovery).await;
-    assert_eq!(cluster.on_first("etcdctl alarm list; etcdctl put a b").await, "OK\n");
+    cluster.run_and_proceed("rescue_cluster", recovery).await;
+    assert_eq!(cluster.exec_on_first("etcdctl alarm list; etcdctl put a b").await, "OK\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_live_keys_beyond_the_quota_pause_the_restore_while_it_can_be_rolled_back() {
     let cluster = with_quota(1, 1, 2 * SMALL_QUOTA).await;
-    let app = &cluster.site.app;
-    fill(&cluster, "big/$n").await;
-    let restore = json!({"cluster": cluster.id, "snapshot": cluster.gone_through().await});
+    let app = &cluster.env.app;
+    fill_to_nospace(&cluster, "big/$n").await;
+    let restore = json!({"cluster": cluster.id, "snapshot": cluster.verified_snapshot().await});
     cluster
-        .on_first(&format!(
+        .exec_on_first(&format!(
             "sed -i 's/^quota-backend-bytes:.*/quota-backend-bytes: {SMALL_QUOTA}/' /etc/etcd/etcd.conf"
         ))
         .await;
     let operation = app.start_operation("restore_in_place", restore).await;
-    let paused = app.rest(&operation, PATIENCE).await;
+    let paused = app.wait_idle(&operation, TIMEOUT).await;
     assert!(text(&paused["summary"]["reason"]).contains("raise quota-backend-bytes"), "{}", paused["summary"]);
     app.post(&format!("/operations/{operation}/undo"), json!({})).await;
-    assert_eq!(app.rest(&operation, PATIENCE).await["summary"]["state"], "unwound");
+    assert_eq!(app.wait_idle(&operation, TIMEOUT).await["summary"]["state"], "unwound");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn v2_keys_are_reported_by_snapshots_restores_and_adoption() {
-    let cluster = Cluster::on(1, 1).await;
-    let (app, host) = (&cluster.site.app, &cluster.site.lab.hosts()[0]);
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    let (app, host) = (&cluster.env.app, &cluster.env.lab.hosts()[0]);
     let enable = "echo 'enable-v2: true' >>/etc/etcd/etcd.conf && systemctl restart etcd \
                   && ETCDCTL_API=2 etcdctl set /service/pg/leader db1";
-    cluster.on_first(enable).await;
-    cluster.healthy(1).await;
-    let snapshot = cluster.gone_through().await;
+    cluster.exec_on_first(enable).await;
+    cluster.wait_healthy(1).await;
+    let snapshot = cluster.verified_snapshot().await;
     assert_eq!(app.get(&format!("/snapshots/{snapshot}")).await["omits_v2_data"], true);
     let restore = cluster.plan("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
     assert!(warning(&restore, "v2_data").contains("v2 keys"));
@@ -123,38 +123,39 @@ async fn v2_keys_are_reported_by_snapshots_restores_and_adoption() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_database_of_two_and_a_half_gib_is_restored_and_recovered() {
     const SIZE: u64 = 5 << 29;
-    let patience = Duration::from_secs(1200);
+    let timeout = Duration::from_secs(1200);
     let cluster = with_quota(1, 1, 4 << 30).await;
-    let app = &cluster.site.app;
+    let app = &cluster.env.app;
     let keys = SIZE.div_ceil(1_500_000);
     let write = format!(
         "yes | head -c 1500000 >/tmp/value; for n in $(seq {keys}); do \
          etcdctl --command-timeout=60s put big/$n </tmp/value >/dev/null || exit; done"
     );
-    cluster.on_first(&write).await;
-    let run_and_open = async |kind: &str, params: Value| {
+    cluster.exec_on_first(&write).await;
+    let run_and_proceed = async |kind: &str, params: Value| {
         let operation = app.start_operation(kind, params).await;
-        let waiting = app.rest(&operation, patience).await;
+        let waiting = app.wait_idle(&operation, timeout).await;
         assert_eq!(waiting["summary"]["state"], "waiting", "{}", waiting["summary"]);
         app.post(&format!("/operations/{operation}/proceed"), json!({})).await;
-        app.done(&operation, patience).await;
-        let count = cluster.on_first("etcdctl get big/ --prefix --count-only --write-out=fields | grep Count").await;
+        app.wait_done(&operation, timeout).await;
+        let count =
+            cluster.exec_on_first("etcdctl get big/ --prefix --count-only --write-out=fields | grep Count").await;
         assert_eq!(count, format!("\"Count\" : {keys}\n"));
     };
-    cluster.healthy(1).await;
+    cluster.wait_healthy(1).await;
     let snapshot = text(&app.post(&format!("/clusters/{}/snapshots", cluster.id), json!({})).await["id"]);
-    until_some(patience, "the snapshot is good", async || {
+    until_some(timeout, "the snapshot is good", async || {
         let row = app.get(&format!("/snapshots/{snapshot}")).await;
         assert_ne!(row["state"], "failed", "{row}");
         (row["state"] == "good").then_some(())
     })
     .await;
-    cluster.on_first("etcdctl del big/1").await;
-    run_and_open("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
+    cluster.exec_on_first("etcdctl del big/1").await;
+    run_and_proceed("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
 
     cluster.add_unstarted_voter().await;
-    let left = app.get(&format!("/clusters/{}/survivors", cluster.id)).await;
-    let bytes: u64 = text(&left["members"][0]["remains"]["bytes"]).parse().expect("a number");
-    assert!(bytes > SIZE, "{left}");
-    run_and_open("rescue_cluster", json!({"cluster": cluster.id})).await;
+    let survivors = app.get(&format!("/clusters/{}/survivors", cluster.id)).await;
+    let bytes: u64 = text(&survivors["members"][0]["remains"]["bytes"]).parse().expect("a number");
+    assert!(bytes > SIZE, "{survivors}");
+    run_and_proceed("rescue_cluster", json!({"cluster": cluster.id})).await;
 }

@@ -1,6 +1,6 @@
 //! `secrets_never_leak` on real hosts: a sealed sudo password drives a whole install and shows up nowhere.
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use quorate_testkit::{
     app::{ADMIN, App, PASSWORD, text},
     lab::{Lab, logins},
@@ -11,14 +11,14 @@ use std::path::Path;
 use tokio::task::JoinHandle;
 
 /// Every file below `dir`, as text that a secret could be found in.
-pub(super) fn files(dir: &Path, found: &mut Vec<(String, String)>) {
+pub(super) fn collect_files(dir: &Path, contents: &mut Vec<(String, String)>) {
     for entry in std::fs::read_dir(dir).expect("readable").flatten() {
         let path = entry.path();
         if path.is_dir() {
-            files(&path, found);
+            collect_files(&path, contents);
         } else if path.is_file() {
             let bytes = std::fs::read(&path).expect("readable");
-            found.push((path.display().to_string(), String::from_utf8_lossy(&bytes).into_owned()));
+            contents.push((path.display().to_string(), String::from_utf8_lossy(&bytes).into_owned()));
         }
     }
 }
@@ -38,16 +38,16 @@ fn form(browser: &Client, app: &App, name: &str) -> RequestBuilder {
 }
 
 /// Reads a stream beside the test until it ends.
-async fn follow(request: RequestBuilder) -> JoinHandle<String> {
+async fn collect_stream(request: RequestBuilder) -> JoinHandle<String> {
     let request = request.header(header::ACCEPT, "text/event-stream");
     let mut stream = request.send().await.expect("a stream");
     assert_eq!(stream.status(), StatusCode::OK);
     tokio::spawn(async move {
-        let mut seen = Vec::new();
+        let mut received = Vec::new();
         while let Ok(Some(chunk)) = stream.chunk().await {
-            seen.extend_from_slice(&chunk);
+            received.extend_from_slice(&chunk);
         }
-        String::from_utf8_lossy(&seen).into_owned()
+        String::from_utf8_lossy(&received).into_owned()
     })
 }
 
@@ -62,11 +62,11 @@ async fn secrets_never_leak_through_an_install_with_a_sudo_password() {
     let target = host.target(logins::SUDO_WITH_PASSWORD);
     let added = app.post("/hosts", json!({"hosts": [{"target": target, "elevation": "sudo_password"}]})).await;
     let id = text(&added[0]["id"]);
-    let offered = app.offered(&id).await;
+    let offered = app.offered_fingerprints(&id).await;
     app.post(&format!("/hosts/{id}/trust"), json!({ "fingerprints": offered })).await;
     let body = json!({"password": logins::SUDO_PASSWORD});
-    let (status, answer) = app.request(Method::PUT, &format!("/hosts/{id}/sudo-password"), Some(body)).await;
-    assert!(status.is_success(), "{status} {answer}");
+    let (status, response) = app.request(Method::PUT, &format!("/hosts/{id}/sudo-password"), Some(body)).await;
+    assert!(status.is_success(), "{status} {response}");
     // A look at the host that ends between plan and start would move the facts.
     app.post(&format!("/hosts/{id}/facts"), json!({})).await;
 
@@ -75,23 +75,23 @@ async fn secrets_never_leak_through_an_install_with_a_sudo_password() {
     assert!(text(&plan["runbook"]).contains("sudo"), "the runbook uses sudo");
     let operation = app.start_operation("install_cluster", params).await;
     let browser = logged_in(&app).await;
-    let tab = follow(browser.get(app.url(&format!("/events?operation={operation}")))).await;
-    let script = app.url(&format!("/api/v1/operations/{operation}/events"));
-    let script = follow(Client::new().get(script).bearer_auth(app.token())).await;
-    let detail = app.done(&operation, PATIENCE).await;
+    let browser_stream = collect_stream(browser.get(app.url(&format!("/events?operation={operation}")))).await;
+    let api_stream = app.url(&format!("/api/v1/operations/{operation}/events"));
+    let api_stream = collect_stream(Client::new().get(api_stream).bearer_auth(app.token())).await;
+    let detail = app.wait_done(&operation, TIMEOUT).await;
     // The script's stream ends with the operation, the tab's with the session.
-    let script = script.await.expect("read");
+    let api_stream = api_stream.await.expect("read");
     assert_eq!(form(&browser, &app, "logout").send().await.expect("logout").status(), StatusCode::OK);
-    let tab = tab.await.expect("read");
-    for stream in [&script, &tab] {
+    let browser_stream = browser_stream.await.expect("read");
+    for stream in [&api_stream, &browser_stream] {
         assert!(stream.contains("event: output") && stream.contains("$ useradd"), "output was caught: {stream}");
     }
 
-    let mut places = vec![
+    let mut sources = vec![
         ("plan with runbook".to_owned(), plan.to_string()),
         ("operation with output".to_owned(), detail.to_string()),
-        ("stream of a tab".to_owned(), tab),
-        ("stream of the operation".to_owned(), script),
+        ("stream of a tab".to_owned(), browser_stream),
+        ("stream of the operation".to_owned(), api_stream),
         ("hosts".to_owned(), app.get("/hosts").await.to_string()),
         ("audit".to_owned(), app.get("/audit").await.to_string()),
         ("log".to_owned(), std::fs::read_to_string(app.log_path()).expect("log")),
@@ -101,11 +101,11 @@ async fn secrets_never_leak_through_an_install_with_a_sudo_password() {
             lab.exec(host, "grep -r . /var/lib/quorate-host /etc/etcd 2>/dev/null || true").await,
         ),
     ];
-    files(&dir.path().join("data"), &mut places);
+    collect_files(&dir.path().join("data"), &mut sources);
     let secrets = [logins::SUDO_PASSWORD, app.token(), PASSWORD, "BEGIN OPENSSH PRIVATE KEY"];
-    for (place, content) in places {
+    for (source, content) in sources {
         for secret in secrets {
-            assert!(!content.contains(secret), "{} is in: {place}", &secret[..6]);
+            assert!(!content.contains(secret), "{} is in: {source}", &secret[..6]);
         }
     }
 }

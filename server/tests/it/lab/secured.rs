@@ -1,44 +1,44 @@
 //! A cluster that somebody else installed, with certificates, a login, and a directory of its own for the log, comes back as any other:
 //! by a restore in place, and from its last host.
 
-use super::foreign::{Foreign, Layout, PASSWORD};
+use super::foreign::{Layout, PASSWORD, UnmanagedCluster};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_cluster_with_certificates_and_a_login_is_restored_in_place_and_rescued_from_its_last_host() {
-    let foreign = Foreign::new([Layout::LogElsewhere; 3]).await;
-    let nobody = foreign.etcdctl();
-    let root = format!("{nobody} --user='root:{PASSWORD}'");
-    let cluster = foreign.adopted().await;
-    let lab = &cluster.site.lab;
+async fn soak_secured_cluster_is_restored_in_place_and_rescued_from_one_host() {
+    let unmanaged = UnmanagedCluster::new([Layout::SeparateWal; 3]).await;
+    let anonymous_etcdctl = unmanaged.etcdctl();
+    let root_etcdctl = format!("{anonymous_etcdctl} --user='root:{PASSWORD}'");
+    let cluster = unmanaged.adopt().await;
+    let lab = &cluster.env.lab;
     let first = &lab.hosts()[0];
-    let etcdctl = async |words: &str| lab.exec(first, &format!("{root} {words}")).await;
+    let etcdctl = async |args: &str| lab.exec(first, &format!("{root_etcdctl} {args}")).await;
     etcdctl("put app/1 one").await;
     etcdctl("put app/2 two").await;
-    let had = etcdctl("get '' --prefix").await;
-    let as_it_was = async || {
-        assert_eq!(etcdctl("get '' --prefix").await, had);
-        let without = lab.try_exec(first, &format!("{nobody} get app/1")).await;
-        assert!(!without.status.success(), "it still wants a login");
+    let original_keys = etcdctl("get '' --prefix").await;
+    let assert_original_state = async || {
+        assert_eq!(etcdctl("get '' --prefix").await, original_keys);
+        let anonymous_read = lab.try_exec(first, &format!("{anonymous_etcdctl} get app/1")).await;
+        assert!(!anonymous_read.status.success(), "it still wants a login");
         assert_eq!(lab.exec(first, "ls /srv/etcd/member").await, "snap\n", "its log is still elsewhere");
-        let left = lab.exec(first, "ls -A /srv/etcd /srv/wal").await;
-        assert!(!left.contains(".restore") && !left.contains(".rescue"), "{left}");
+        let listing = lab.exec(first, "ls -A /srv/etcd /srv/wal").await;
+        assert!(!listing.contains(".restore") && !listing.contains(".rescue"), "{listing}");
     };
 
-    let snapshot = cluster.gone_through().await;
+    let snapshot = cluster.verified_snapshot().await;
     etcdctl("del app/1").await;
     etcdctl("put app/2 later").await;
     let bump = json!({"by": "revisions", "number": "1000000"});
     let restore = json!({"cluster": cluster.id, "snapshot": snapshot, "bump": bump});
-    cluster.run_and_open("restore_in_place", restore).await;
-    cluster.healthy(3).await;
-    as_it_was().await;
+    cluster.run_and_proceed("restore_in_place", restore).await;
+    cluster.wait_healthy(3).await;
+    assert_original_state().await;
 
     for host in &lab.hosts()[1..] {
         lab.kill(host).await;
     }
-    let rescue = json!({"cluster": cluster.id, "unfenced": &cluster.site.ids[1..], "bump": bump});
-    cluster.run_and_open("rescue_cluster", rescue).await;
-    cluster.healthy(1).await;
-    as_it_was().await;
+    let rescue = json!({"cluster": cluster.id, "unfenced": &cluster.env.host_ids[1..], "bump": bump});
+    cluster.run_and_proceed("rescue_cluster", rescue).await;
+    cluster.wait_healthy(1).await;
+    assert_original_state().await;
 }

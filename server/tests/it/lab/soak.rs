@@ -1,125 +1,125 @@
 //! `make soak`: the console ends itself right after every single log entry of an install, of a restore in place and of a rescue, once
 //! each, and is killed in every step of a restore into a new cluster and of the way back from a restore.
 
-use super::{PATIENCE, Site, cluster::Cluster, crash::sigkill_in_every_step};
+use super::{LabEnv, TIMEOUT, cluster::LabCluster, crash::sigkill_in_every_step};
 use quorate_testkit::app::text;
 use serde_json::{Value, json};
 
 /// Ends the console right after so many log entries.
-pub(super) const ABORT: &str = "QUORATE_TEST_ABORT_AFTER_LOG_ENTRIES";
+pub(super) const ABORT_AFTER_ENV: &str = "QUORATE_TEST_ABORT_AFTER_LOG_ENTRIES";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_death_after_each_log_entry_of_an_install() {
-    let mut after = 0;
+async fn soak_install_survives_a_crash_after_each_log_entry() {
+    let mut abort_after = 0;
     let mut entries = u32::MAX;
-    while after < entries {
-        after += 1;
-        let mut site = Site::as_login(3, "root", &[(ABORT, &after.to_string())]).await;
+    while abort_after < entries {
+        abort_after += 1;
+        let mut env = LabEnv::with_login(3, "root", &[(ABORT_AFTER_ENV, &abort_after.to_string())]).await;
         let plan =
-            site.app.post("/plans", json!({"kind": "install_cluster", "params": site.install_params("demo")})).await;
+            env.app.post("/plans", json!({"kind": "install_cluster", "params": env.install_params("demo")})).await;
         entries = u32::try_from(plan["steps"].as_array().expect("steps").len() * 2).expect("few");
         let start = json!({"kind": "install_cluster", "params": plan["params"], "digest": plan["digest"]});
-        let operation = text(&site.app.post("/operations", start).await["operation"]);
-        site.app.ended(PATIENCE).await;
-        site.app.set_environment(ABORT, None);
-        site.app.launch().await;
-        site.app.done(&operation, PATIENCE).await;
-        site.assert_installed().await;
+        let operation = text(&env.app.post("/operations", start).await["operation"]);
+        env.app.wait_for_exit(TIMEOUT).await;
+        env.app.set_environment(ABORT_AFTER_ENV, None);
+        env.app.launch().await;
+        env.app.wait_done(&operation, TIMEOUT).await;
+        env.assert_installed().await;
     }
 }
 
-impl Site {
+impl LabEnv {
     /// Sends what the console may not live to answer.
-    pub(super) async fn tell(&self, path: &str, body: &Value) {
+    pub(super) async fn post_allowing_crash(&self, path: &str, body: &Value) {
         let url = self.app.url(&format!("/api/v1{path}"));
-        let sent = reqwest::Client::new().post(url).bearer_auth(self.app.token()).json(body).send().await;
-        if let Ok(answer) = sent {
-            assert!(answer.status().is_success(), "{path}: {}", answer.status());
+        let result = reqwest::Client::new().post(url).bearer_auth(self.app.token()).json(body).send().await;
+        if let Ok(response) = result {
+            assert!(response.status().is_success(), "{path}: {}", response.status());
         }
     }
 
-    pub(super) async fn newest(&self, kind: &str) -> String {
+    pub(super) async fn newest_operation(&self, kind: &str) -> String {
         let operations = self.app.get("/operations").await;
         text(&operations.as_array().expect("rows").iter().find(|row| row["kind"] == kind).expect("one")["id"])
     }
 
     /// An operation by a console that ends itself right after so many of its log entries; the next one brings it to its end. A person
     /// lets the step begin that waits for one. Answers how many entries the engine writes in all.
-    async fn dies_after(&mut self, after: usize, kind: &str, params: Value) -> usize {
+    async fn run_with_abort(&mut self, abort_after: usize, kind: &str, params: Value) -> usize {
         let plan = self.app.post("/plans", json!({"kind": kind, "params": params})).await;
         let steps = plan["steps"].as_array().expect("steps").clone();
-        let waits = steps.iter().position(|step| !step["waits"].is_null()).expect("a step that waits");
+        let waiting_step = steps.iter().position(|step| !step["waits"].is_null()).expect("a step that waits");
         let start =
             json!({"kind": kind, "params": plan["params"], "digest": plan["digest"], "confirm": plan["confirm"]});
         self.app.kill().await;
-        self.app.set_environment(ABORT, Some(&after.to_string()));
+        self.app.set_environment(ABORT_AFTER_ENV, Some(&abort_after.to_string()));
         self.app.launch().await;
-        self.tell("/operations", &start).await;
+        self.post_allowing_crash("/operations", &start).await;
         // Each step before begins and ends; then it says that it waits.
-        if after > waits * 2 + 1 {
-            let operation = self.newest(kind).await;
-            assert_eq!(self.app.rest(&operation, PATIENCE).await["summary"]["state"], "waiting");
-            self.tell(&format!("/operations/{operation}/proceed"), &json!({})).await;
+        if abort_after > waiting_step * 2 + 1 {
+            let operation = self.newest_operation(kind).await;
+            assert_eq!(self.app.wait_idle(&operation, TIMEOUT).await["summary"]["state"], "waiting");
+            self.post_allowing_crash(&format!("/operations/{operation}/proceed"), &json!({})).await;
         }
-        self.app.ended(PATIENCE).await;
-        self.app.set_environment(ABORT, None);
+        self.app.wait_for_exit(TIMEOUT).await;
+        self.app.set_environment(ABORT_AFTER_ENV, None);
         self.app.launch().await;
-        let operation = self.newest(kind).await;
-        if self.app.rest(&operation, PATIENCE).await["summary"]["state"] == "waiting" {
+        let operation = self.newest_operation(kind).await;
+        if self.app.wait_idle(&operation, TIMEOUT).await["summary"]["state"] == "waiting" {
             self.app.post(&format!("/operations/{operation}/proceed"), json!({})).await;
         }
-        self.app.done(&operation, PATIENCE).await;
+        self.app.wait_done(&operation, TIMEOUT).await;
         steps.len() * 2 + 1
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_death_after_each_log_entry_of_a_restore_in_place() {
-    let mut cluster = Cluster::of(3).await;
-    let params = cluster.damaged().await;
-    let (mut after, mut entries) = (0, usize::MAX);
-    while after < entries {
-        after += 1;
-        cluster.damage().await;
-        entries = cluster.site.dies_after(after, "restore_in_place", params.clone()).await;
-        cluster.healthy(3).await;
+async fn soak_restore_in_place_survives_a_crash_after_each_log_entry() {
+    let mut cluster = LabCluster::with_members(3).await;
+    let params = cluster.prepare_restore().await;
+    let (mut abort_after, mut entries) = (0, usize::MAX);
+    while abort_after < entries {
+        abort_after += 1;
+        cluster.change_keys().await;
+        entries = cluster.env.run_with_abort(abort_after, "restore_in_place", params.clone()).await;
+        cluster.wait_healthy(3).await;
         cluster.assert_restored().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_death_after_each_log_entry_of_a_rescue() {
-    let (mut after, mut entries) = (0, usize::MAX);
-    while after < entries {
-        after += 1;
-        let (mut cluster, params) = Cluster::without_quorum().await;
-        entries = cluster.site.dies_after(after, "rescue_cluster", params).await;
+async fn soak_rescue_survives_a_crash_after_each_log_entry() {
+    let (mut abort_after, mut entries) = (0, usize::MAX);
+    while abort_after < entries {
+        abort_after += 1;
+        let (mut cluster, params) = LabCluster::without_quorum().await;
+        entries = cluster.env.run_with_abort(abort_after, "rescue_cluster", params).await;
         cluster.assert_rescued().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_sigkill_in_every_step_of_a_restore_into_a_new_cluster_and_of_the_way_back_from_one_in_place() {
-    let mut cluster = Cluster::of(1).await;
-    let params = cluster.damaged().await;
-    let mut install = cluster.site.install_params("copy");
+async fn soak_restore_new_and_return_from_restore_survive_sigkill_in_every_step() {
+    let mut cluster = LabCluster::with_members(1).await;
+    let params = cluster.prepare_restore().await;
+    let mut install = cluster.env.install_params("copy");
     install["members"].as_array_mut().expect("members").remove(0);
-    let new = json!({"snapshot": params["snapshot"], "install": install});
-    let operation = cluster.site.app.start_operation("restore_new", new).await;
-    sigkill_in_every_step(&mut cluster.site, &operation).await;
-    let etcdctl = async |site: &Site, host: usize, words: &str| {
-        site.lab.exec(&site.lab.hosts()[host], &format!("etcdctl {words}")).await
+    let restore_params = json!({"snapshot": params["snapshot"], "install": install});
+    let operation = cluster.env.app.start_operation("restore_new", restore_params).await;
+    sigkill_in_every_step(&mut cluster.env, &operation).await;
+    let etcdctl = async |env: &LabEnv, host: usize, args: &str| {
+        env.lab.exec(&env.lab.hosts()[host], &format!("etcdctl {args}")).await
     };
-    assert_eq!(etcdctl(&cluster.site, 1, "member list | wc -l").await, "2\n");
-    assert_eq!(etcdctl(&cluster.site, 2, "get app/3 --print-value-only").await, "value-3\n");
+    assert_eq!(etcdctl(&cluster.env, 1, "member list | wc -l").await, "2\n");
+    assert_eq!(etcdctl(&cluster.env, 2, "get app/3 --print-value-only").await, "value-3\n");
 
-    cluster.run_and_open("restore_in_place", params).await;
-    cluster.healthy(1).await;
-    assert_eq!(etcdctl(&cluster.site, 0, "get app/3 --print-value-only").await, "value-3\n");
-    let back = json!({"cluster": cluster.id});
-    let operation = cluster.site.app.start_operation("return_from_restore", back).await;
-    sigkill_in_every_step(&mut cluster.site, &operation).await;
-    cluster.healthy(1).await;
-    let found = etcdctl(&cluster.site, 0, "get '' --prefix --print-value-only").await;
-    assert_eq!(found, "written-after-the-snapshot\n", "all that was there before the restore, and nothing else");
+    cluster.run_and_proceed("restore_in_place", params).await;
+    cluster.wait_healthy(1).await;
+    assert_eq!(etcdctl(&cluster.env, 0, "get app/3 --print-value-only").await, "value-3\n");
+    let return_params = json!({"cluster": cluster.id});
+    let operation = cluster.env.app.start_operation("return_from_restore", return_params).await;
+    sigkill_in_every_step(&mut cluster.env, &operation).await;
+    cluster.wait_healthy(1).await;
+    let values = etcdctl(&cluster.env, 0, "get '' --prefix --print-value-only").await;
+    assert_eq!(values, "written-after-the-snapshot\n", "all that was there before the restore, and nothing else");
 }

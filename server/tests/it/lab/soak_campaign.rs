@@ -1,10 +1,10 @@
 //! Random operations under random faults, with etcd as the judge. `SEED` selects the sequence and `ROUNDS` its length.
 
-mod judge;
+mod checks;
 
-use super::{PATIENCE, Site, cluster::Cluster};
+use super::{LabEnv, TIMEOUT, cluster::LabCluster};
+use checks::{Outage, Writer, now};
 use futures::future::join_all;
-use judge::{Outage, Writer, now};
 use quorate_testkit::{
     app::{is_active, text},
     etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7},
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 const HOSTS: usize = 4;
-const LINES: [&str; 3] = [ETCD_3_5, ETCD_3_6, ETCD_3_7];
+const VERSIONS: [&str; 3] = [ETCD_3_5, ETCD_3_6, ETCD_3_7];
 const ENVIRONMENT: [(&str, &str); 2] =
     [("QUORATE_ETCD_DOWNLOAD_URL", "http://10.77.0.1:8000"), ("QUORATE_REBOOT_WAIT_SECONDS", "60")];
 
@@ -33,28 +33,28 @@ enum Fault {
 const FAULTS: [Fault; 5] = [Fault::ConsoleKill, Fault::PowerCut, Fault::Freeze, Fault::Partition, Fault::FullDisk];
 
 struct Campaign {
-    cluster: Cluster,
+    cluster: LabCluster,
     random: StdRng,
     writer: Writer,
     /// Indexes of the hosts that must be members when the current operation is done.
     members: Vec<usize>,
     /// Index in `LINES` of the release that they must run.
-    line: usize,
+    version_index: usize,
 }
 
 impl Campaign {
     async fn start(seed: u64) -> Self {
-        let site = Site::as_login(HOSTS, logins::SUDO, &ENVIRONMENT).await;
-        join_all(site.lab.hosts().iter().map(|host| site.lab.use_memory_disk(host))).await;
-        let mut params = site.install_params("campaign");
-        params["version"] = json!(LINES[0]);
-        let cluster = Cluster::install(site, 3, params).await;
-        let writer = Writer::start(cluster.site.lab.hosts());
-        Self { cluster, random: StdRng::seed_from_u64(seed), writer, members: vec![0, 1, 2], line: 0 }
+        let env = LabEnv::with_login(HOSTS, logins::SUDO, &ENVIRONMENT).await;
+        join_all(env.lab.hosts().iter().map(|host| env.lab.use_memory_disk(host))).await;
+        let mut params = env.install_params("campaign");
+        params["version"] = json!(VERSIONS[0]);
+        let cluster = LabCluster::install(env, 3, params).await;
+        let writer = Writer::start(cluster.env.lab.hosts());
+        Self { cluster, random: StdRng::seed_from_u64(seed), writer, members: vec![0, 1, 2], version_index: 0 }
     }
 
     fn host(&self, index: usize) -> LabHost {
-        self.cluster.site.lab.hosts()[index].clone()
+        self.cluster.env.lab.hosts()[index].clone()
     }
 
     /// Picks an operation that is possible now, and records its expected result.
@@ -63,27 +63,28 @@ impl Campaign {
         let mut kinds =
             vec!["rolling_restart", "edit_settings", "move_leader", "compact", "defragment", "reclaim_space"];
         kinds.extend(if spare.is_some() { ["add_member", "replace_member"] } else { ["remove_member"; 2] });
-        kinds.extend((self.line + 1 < LINES.len()).then_some("upgrade_cluster"));
-        kinds.extend((self.line > 0).then_some("downgrade_cluster"));
+        kinds.extend((self.version_index + 1 < VERSIONS.len()).then_some("upgrade_cluster"));
+        kinds.extend((self.version_index > 0).then_some("downgrade_cluster"));
         let kind = *kinds.choose(&mut self.random).expect("kinds");
         let mut params = json!({"cluster": self.cluster.id});
         if matches!(kind, "remove_member" | "replace_member") {
             let leaving = self.members.remove(self.random.random_range(0..self.members.len()));
             params["member"] = json!(self.cluster.member_id(&self.host(leaving)).await);
             if kind == "replace_member" {
-                self.cluster.site.lab.exec(&self.host(leaving), "systemctl stop etcd").await;
-                self.cluster.voters(2, 3).await;
+                self.cluster.env.lab.exec(&self.host(leaving), "systemctl stop etcd").await;
+                self.cluster.wait_for_voters(2, 3).await;
             }
         }
-        let new = spare.map(|index| json!({"host": self.cluster.site.ids[index]}));
+        let new_member = spare.map(|index| json!({"host": self.cluster.env.host_ids[index]}));
         match kind {
             "edit_settings" => params["settings"] = json!({"quota": ((2 << 30) + (round << 20)).to_string()}),
             "compact" => params["keep_revisions"] = json!("1"),
-            "add_member" => params["members"] = json!([new]),
-            "replace_member" => params["replacement"] = json!(new),
+            "add_member" => params["members"] = json!([new_member]),
+            "replace_member" => params["replacement"] = json!(new_member),
             "upgrade_cluster" | "downgrade_cluster" => {
-                self.line = if kind == "upgrade_cluster" { self.line + 1 } else { self.line - 1 };
-                params["version"] = json!(LINES[self.line]);
+                self.version_index =
+                    if kind == "upgrade_cluster" { self.version_index + 1 } else { self.version_index - 1 };
+                params["version"] = json!(VERSIONS[self.version_index]);
             }
             _ => {}
         }
@@ -92,12 +93,12 @@ impl Campaign {
     }
 
     /// Waits for a random moment of the operation.
-    async fn let_run(&mut self, operation: &str) {
-        let (app, path) = (&self.cluster.site.app, format!("/operations/{operation}"));
+    async fn wait_for_random_moment(&mut self, operation: &str) {
+        let (app, path) = (&self.cluster.env.app, format!("/operations/{operation}"));
         let steps = app.get(&path).await["steps"].as_array().expect("steps").len();
         // A fraction, so that the number of steps does not change the random sequence.
         let step = self.random.random_range(0..1000) * steps / 1000;
-        until(PATIENCE, "the step begins", async || {
+        until(TIMEOUT, "the step begins", async || {
             sleep(Duration::from_millis(50)).await;
             let detail = app.get(&path).await;
             detail["steps"][step] != "waiting" || !is_active(&detail)
@@ -108,8 +109,8 @@ impl Campaign {
 
     /// Injects a fault and ends it again. Returns the period in which it took the victim out of the cluster.
     async fn inject(&mut self, fault: Fault, victim: &LabHost) -> Option<Outage> {
-        let length = Duration::from_millis(self.random.random_range(6000..10_000));
-        let Site { app, lab, .. } = &mut self.cluster.site;
+        let duration = Duration::from_millis(self.random.random_range(6000..10_000));
+        let LabEnv { app, lab, .. } = &mut self.cluster.env;
         match fault {
             Fault::ConsoleKill => app.kill().await,
             Fault::PowerCut => lab.kill(victim).await,
@@ -119,11 +120,11 @@ impl Campaign {
             }
             Fault::FullDisk => lab.fill_disk(victim).await,
         }
-        let began = now();
-        sleep(if fault == Fault::ConsoleKill { length / 5 } else { length }).await;
+        let started_at = now();
+        sleep(if fault == Fault::ConsoleKill { duration / 5 } else { duration }).await;
         // The fault can hit while the console restarts another member. That member must come back without help.
         self.writer.next_write("a write during the fault").await;
-        let outage = Outage::of_fault(victim, began);
+        let outage = Outage::of_fault(victim, started_at);
         match fault {
             Fault::ConsoleKill => app.launch().await,
             Fault::PowerCut => lab.start(victim).await,
@@ -141,10 +142,10 @@ impl Campaign {
 
     /// Waits until the operation is done. Returns the reasons for which it needed a manual retry.
     async fn finish(&self, operation: &str) -> Vec<String> {
-        let app = &self.cluster.site.app;
+        let app = &self.cluster.env.app;
         let mut reasons = Vec::new();
         while reasons.len() < 3 {
-            let summary = app.rest(operation, 2 * PATIENCE).await["summary"].take();
+            let summary = app.wait_idle(operation, 2 * TIMEOUT).await["summary"].take();
             let choice = match text(&summary["state"]).as_str() {
                 "stuck" => "retry",
                 "waiting" => "proceed",
@@ -153,22 +154,22 @@ impl Campaign {
             reasons.extend((choice == "retry").then(|| text(&summary["reason"])));
             app.post(&format!("/operations/{operation}/{choice}"), json!({})).await;
         }
-        app.done(operation, PATIENCE).await;
+        app.wait_done(operation, TIMEOUT).await;
         reasons
     }
 
     /// Waits until all hosts are ready for the next operation.
     async fn settle(&self) {
-        let site = &self.cluster.site;
-        self.cluster.healthy(self.members.len()).await;
-        for (index, id) in site.ids.iter().enumerate().filter(|(index, _)| !self.members.contains(index)) {
-            until(PATIENCE, "the former member's host is cleaned up", async || {
-                site.app.get(&format!("/hosts/{id}/tasks")).await == json!([])
-                    && site.app.get(&format!("/hosts/{id}")).await["operation"].is_null()
+        let env = &self.cluster.env;
+        self.cluster.wait_healthy(self.members.len()).await;
+        for (index, id) in env.host_ids.iter().enumerate().filter(|(index, _)| !self.members.contains(index)) {
+            until(TIMEOUT, "the former member's host is cleaned up", async || {
+                env.app.get(&format!("/hosts/{id}/tasks")).await == json!([])
+                    && env.app.get(&format!("/hosts/{id}")).await["operation"].is_null()
             })
             .await;
             // The data that a removal keeps would use up the memory in a long campaign.
-            site.lab
+            env.lab
                 .exec(&self.host(index), "find /var/lib/etcd* -name '*.wal' -delete -o -name '*.tmp' -delete; true")
                 .await;
         }
@@ -186,10 +187,10 @@ impl Campaign {
         involved.retain(|index| kind != "replace_member" || !before.contains(index));
         let victim = *involved.choose(&mut self.random).expect("hosts");
         let victim = self.host(victim);
-        eprintln!("round {round}: {kind}, {fault:?} on {}, to etcd {}", victim.name, LINES[self.line]);
+        eprintln!("round {round}: {kind}, {fault:?} on {}, to etcd {}", victim.name, VERSIONS[self.version_index]);
 
-        let operation = self.cluster.site.app.start_operation(kind, params).await;
-        self.let_run(&operation).await;
+        let operation = self.cluster.env.app.start_operation(kind, params).await;
+        self.wait_for_random_moment(&operation).await;
         let outage = self.inject(fault, &victim).await;
         let retries = self.finish(&operation).await;
         self.settle().await;
@@ -197,8 +198,8 @@ impl Campaign {
         let members: Vec<LabHost> = self.members.iter().map(|&index| self.host(index)).collect();
         let staying: Vec<LabHost> =
             before.iter().filter(|index| self.members.contains(index)).map(|&index| self.host(index)).collect();
-        judge::assert_one_member_down_at_a_time(&self.cluster.site.lab, &staying, since, outage).await;
-        let writes = self.writer.assert_members(&members, LINES[self.line]).await;
+        checks::assert_one_member_down_at_a_time(&self.cluster.env.lab, &staying, since, outage).await;
+        let writes = self.writer.assert_members(&members, VERSIONS[self.version_index]).await;
         eprintln!("round {round}: passed in {:.1?}, {writes} writes so far, retries: {retries:?}", started.elapsed());
         // A defragmentation with an unknown result is deliberately left to the user.
         fault != Fault::FullDisk && retries.iter().any(|reason| !reason.contains("not repeated"))

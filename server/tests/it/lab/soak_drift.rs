@@ -1,12 +1,12 @@
 //! Drift and its repair in adopted clusters.
 
-use super::cluster::Cluster;
+use super::cluster::LabCluster;
 use quorate_testkit::app::text;
 use serde_json::{Value, json};
 
 /// The names of the drifted items of all members, sorted.
-async fn drift(cluster: &Cluster) -> Vec<String> {
-    let report = cluster.site.app.get(&format!("/clusters/{}/configurations", cluster.id)).await;
+async fn drift(cluster: &LabCluster) -> Vec<String> {
+    let report = cluster.env.app.get(&format!("/clusters/{}/configurations", cluster.id)).await;
     assert!(!report.to_string().contains("s3cret"), "{report}");
     let mut names = Vec::new();
     for member in report.as_array().expect("members") {
@@ -18,10 +18,10 @@ async fn drift(cluster: &Cluster) -> Vec<String> {
 }
 
 /// `spoil` changes the token of one member.
-async fn is_repaired(layout: &str, spoil: &str) {
-    let cluster = Cluster::adopted(layout, 3, 3).await;
+async fn assert_drift_is_repaired(layout: &str, break_script: &str) {
+    let cluster = LabCluster::adopted(layout, 3, 3).await;
     assert_eq!(drift(&cluster).await, ["initial-cluster-state"; 3], "paths and units are not drift");
-    cluster.site.lab.exec(&cluster.site.lab.hosts()[1], spoil).await;
+    cluster.env.lab.exec(&cluster.env.lab.hosts()[1], break_script).await;
     assert_eq!(drift(&cluster).await[3..], ["initial-cluster-token"]);
     cluster.run("repair_drift", json!({"cluster": cluster.id})).await;
     assert_eq!(drift(&cluster).await, [""; 0]);
@@ -30,17 +30,20 @@ async fn is_repaired(layout: &str, spoil: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn in_an_environment_file_with_a_password() {
-    is_repaired("env-root", "printf 'ETCDCTL_USER=root:s3cret\\nETCD_INITIAL_CLUSTER_TOKEN=other' >>/etc/etcd.env")
-        .await;
+async fn repairs_drift_in_an_environment_file_with_a_password() {
+    assert_drift_is_repaired(
+        "env-root",
+        "printf 'ETCDCTL_USER=root:s3cret\\nETCD_INITIAL_CLUSTER_TOKEN=other' >>/etc/etcd.env",
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn in_flags() {
-    is_repaired("flags", "sed -i 's/cluster-token./&other/' /etc/systemd/system/etcd.service").await;
+async fn repairs_drift_in_flags() {
+    assert_drift_is_repaired("flags", "sed -i 's/cluster-token./&other/' /etc/systemd/system/etcd.service").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn in_yaml_with_a_wildcard_address() {
-    is_repaired("any-address", "echo 'initial-cluster-token: other' >>/etc/etcd/etcd.conf").await;
+async fn repairs_drift_in_yaml_with_a_wildcard_address() {
+    assert_drift_is_repaired("any-address", "echo 'initial-cluster-token: other' >>/etc/etcd/etcd.conf").await;
 }

@@ -1,6 +1,6 @@
 //! Compaction, defragmentation, and the NOSPACE and CORRUPT alarms, on adopted clusters with a 16 MiB quota.
 
-use super::{PATIENCE, alerts::finding, cluster::Cluster, crash::sigkill_in_every_step};
+use super::{TIMEOUT, alerts::finding, cluster::LabCluster, crash::sigkill_in_every_step};
 use quorate_testkit::{
     app::text,
     etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7},
@@ -30,27 +30,27 @@ else
 fi
 systemctl restart etcd"#;
 
-impl Cluster {
+impl LabCluster {
     async fn with_small_quota(layout: &str, live_megabytes: usize) -> Self {
         let cluster = Self::adopted(layout, 3, 3).await;
-        cluster.site.etcdctl(0, &format!("put account {ORIGINAL}")).await;
+        cluster.env.etcdctl(0, &format!("put account {ORIGINAL}")).await;
         cluster.write_megabytes("live/$i", live_megabytes).await;
-        for host in cluster.site.lab.hosts() {
-            cluster.site.lab.exec(host, CONFIGURE).await;
+        for host in cluster.env.lab.hosts() {
+            cluster.env.lab.exec(host, CONFIGURE).await;
         }
-        cluster.site.etcdctl(0, "--command-timeout=30s get account").await;
-        cluster.healthy(3).await;
+        cluster.env.etcdctl(0, "--command-timeout=30s get account").await;
+        cluster.wait_healthy(3).await;
         cluster
     }
 
-    fn alone(&self) -> Value {
+    fn id_params(&self) -> Value {
         json!({"cluster": self.id})
     }
 
     /// Writes values of 1 MB until `count` are written or etcd refuses. `key` can use `$i`.
     async fn write_megabytes(&self, key: &str, count: usize) {
         let put = format!("head -c 1000000 /dev/zero | tr '\\0' x | /root/client/etcdctl put {key}");
-        self.on_first(&format!("for i in $(seq {count}); do {put} || break; done")).await;
+        self.exec_on_first(&format!("for i in $(seq {count}); do {put} || break; done")).await;
     }
 
     async fn fill_to_alarm(&self) {
@@ -59,79 +59,78 @@ impl Cluster {
     }
 
     async fn expect_alarm(&self, name: &str) {
-        until(PATIENCE, "etcd raises the alarm", async || self.site.etcdctl(0, "alarm list").await.contains(name))
-            .await;
+        until(TIMEOUT, "etcd raises the alarm", async || self.env.etcdctl(0, "alarm list").await.contains(name)).await;
     }
 
     /// Runs the operation that the finding links to.
-    async fn fix(&self, code: &str) {
-        let found = until_some(PATIENCE, "the finding appears", async || finding(self, code).await).await;
-        self.run(&text(&found["fix"]), self.alone()).await;
+    async fn apply_fix(&self, code: &str) {
+        let active_finding = until_some(TIMEOUT, "the finding appears", async || finding(self, code).await).await;
+        self.run(&text(&active_finding["fix"]), self.id_params()).await;
     }
 
     async fn etcd_status(&self, host: usize) -> Value {
-        let json = self.site.etcdctl(host, "endpoint status -w json").await;
+        let json = self.env.etcdctl(host, "endpoint status -w json").await;
         serde_json::from_str::<Value>(&json).expect("JSON")[0]["Status"].clone()
     }
 
     async fn assert_writable_and_intact(&self, largest_database: u64) {
-        assert_eq!(self.site.etcdctl(0, "alarm list").await.trim(), "");
+        assert_eq!(self.env.etcdctl(0, "alarm list").await.trim(), "");
         for host in 0..3 {
-            let value = self.site.etcdctl(host, "get account --consistency=s --print-value-only").await;
+            let value = self.env.etcdctl(host, "get account --consistency=s --print-value-only").await;
             assert_eq!(value.trim(), ORIGINAL, "on host {host}");
             let status = self.etcd_status(host).await;
             assert!(status["dbSize"].as_u64().expect("a size") < largest_database, "{status}");
         }
-        self.site.etcdctl(VICTIM, "put after yes").await;
+        self.env.etcdctl(VICTIM, "put after yes").await;
     }
 
     async fn consistency(&self) -> Value {
-        self.site.app.post(&format!("/clusters/{}/consistency-check", self.id), json!({})).await
+        self.env.app.post(&format!("/clusters/{}/consistency-check", self.id), json!({})).await
     }
 
     /// Changes a value in the victim's database file, and returns its data directory.
     async fn alter_database(&self) -> String {
         // etcd 3.4 cannot run its own check at the compact revision.
-        self.site.etcdctl(0, "put later yes").await;
+        self.env.etcdctl(0, "put later yes").await;
         let script = format!(
             "set -e; db=$(ls -l /proc/$(pgrep -x etcd)/fd | grep -o '/.*/member/snap/db$' | head -n 1)
              systemctl stop etcd; grep -qa {ORIGINAL} $db; LC_ALL=C sed -i s/{ORIGINAL}/{ALTERED}/g $db
              systemctl start etcd; echo ${{db%/member/snap/db}}"
         );
-        let data_dir = self.site.lab.exec(&self.site.lab.hosts()[VICTIM], &script).await;
+        let data_dir = self.env.lab.exec(&self.env.lab.hosts()[VICTIM], &script).await;
         self.expect_alarm("CORRUPT").await;
         data_dir.trim().to_owned()
     }
 
     async fn run_runbook(&self, kind: &str) {
-        let script = text(&self.plan(kind, self.alone()).await["runbook"]);
-        let options = format!("-F {}/ssh_config", self.site.lab.dir().display());
+        let script = text(&self.plan(kind, self.id_params()).await["runbook"]);
+        let options = format!("-F {}/ssh_config", self.env.lab.dir().display());
         let mut bash = Command::new("bash");
         bash.args(["-c", &script]).env("SSH_OPTIONS", options).kill_on_drop(true);
-        let output = tokio::time::timeout(PATIENCE, bash.output()).await.expect("ends in time").expect("bash runs");
+        let output = tokio::time::timeout(TIMEOUT, bash.output()).await.expect("ends in time").expect("bash runs");
         assert!(output.status.success(), "{kind}: {}", String::from_utf8_lossy(&output.stderr));
     }
 }
 
-async fn maintain(layout: &str) {
-    let cluster = Cluster::with_small_quota(layout, 0).await;
-    let site = &cluster.site;
+async fn check_maintenance(layout: &str) {
+    let cluster = LabCluster::with_small_quota(layout, 0).await;
+    let env = &cluster.env;
 
     cluster.write_megabytes("history", 6).await;
     cluster.run("compact", json!({"cluster": cluster.id, "keep_revisions": 0})).await;
-    let old = cluster.on_first("/root/client/etcdctl get account --rev=2 2>&1 || true").await;
-    assert!(old.contains("has been compacted"), "{old}");
-    cluster.run("defragment", cluster.alone()).await;
+    let compacted_read = cluster.exec_on_first("/root/client/etcdctl get account --rev=2 2>&1 || true").await;
+    assert!(compacted_read.contains("has been compacted"), "{compacted_read}");
+    cluster.run("defragment", cluster.id_params()).await;
     cluster.assert_writable_and_intact(3 << 20).await;
 
     cluster.fill_to_alarm().await;
-    cluster.fix("no_space").await;
+    cluster.apply_fix("no_space").await;
     cluster.assert_writable_and_intact(3 << 20).await;
 
     // An idle cluster at its compact revision, where the restarted victim has no cached hash.
     let revision = cluster.etcd_status(0).await["header"]["revision"].to_string();
-    site.etcdctl(0, &format!("compact --physical {revision}")).await;
-    site.lab.exec(&site.lab.hosts()[2], "systemctl restart etcd").await;
+    env.etcdctl(0, &format!("compact --physical {revision}")).await;
+    env.lab.exec(&env.lab.hosts()[2], "systemctl restart etcd").await;
     let report = cluster.consistency().await;
     assert_eq!(report["verdict"], "consistent", "{report}");
 
@@ -140,87 +139,87 @@ async fn maintain(layout: &str) {
     let differing: Vec<&Value> =
         report["members"].as_array().expect("members").iter().filter(|m| m["differs"] == true).collect();
     assert_eq!((text(&report["verdict"]).as_str(), differing.len()), ("diverged", 1), "{report}");
-    assert_eq!(differing[0]["name"], site.lab.hosts()[VICTIM].name.replace("lab", "node"));
+    assert_eq!(differing[0]["name"], env.lab.hosts()[VICTIM].name.replace("lab", "node"));
     // The corrupt member leads, so it would be the source of the rebuild.
-    let leads = |status: Value| status["leader"] == status["header"]["member_id"];
+    let is_leader = |status: Value| status["leader"] == status["header"]["member_id"];
     for host in [0, 2] {
-        if leads(cluster.etcd_status(host).await) {
-            site.etcdctl(host, &format!("move-leader {}", text(&differing[0]["id"]))).await;
+        if is_leader(cluster.etcd_status(host).await) {
+            env.etcdctl(host, &format!("move-leader {}", text(&differing[0]["id"]))).await;
         }
     }
-    cluster.fix("corrupt").await;
+    cluster.apply_fix("corrupt").await;
     cluster.assert_writable_and_intact(3 << 20).await;
-    site.lab.exec(&site.lab.hosts()[VICTIM], &format!("grep -qa {ALTERED} {data_dir}/aside-*/member/snap/db")).await;
-    site.lab.exec(&site.lab.hosts()[VICTIM], "systemctl is-enabled etcd").await;
-    cluster.healthy(3).await;
+    env.lab.exec(&env.lab.hosts()[VICTIM], &format!("grep -qa {ALTERED} {data_dir}/aside-*/member/snap/db")).await;
+    env.lab.exec(&env.lab.hosts()[VICTIM], "systemctl is-enabled etcd").await;
+    cluster.wait_healthy(3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_with_tls_and_authentication_recovers_from_both_alarms() {
-    maintain("env-tls+fast+login").await;
+    check_maintenance("env-tls+fast+login").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_maintenance_on_3_4() {
-    maintain("flags+login+v3.4.23").await;
+    check_maintenance("flags+login+v3.4.23").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_maintenance_on_3_5() {
-    maintain(&format!("env-root+login+wal-dir+v{ETCD_3_5}")).await;
+    check_maintenance(&format!("env-root+login+wal-dir+v{ETCD_3_5}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_maintenance_on_3_6() {
-    maintain(&format!("yaml-tls+login+data-mount+v{ETCD_3_6}")).await;
+    check_maintenance(&format!("yaml-tls+login+data-mount+v{ETCD_3_6}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_maintenance_on_3_7() {
-    maintain(&format!("env-tls+fast+login+no-loopback+v{ETCD_3_7}")).await;
+    check_maintenance(&format!("env-tls+fast+login+no-loopback+v{ETCD_3_7}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_maintenance_on_the_other_layouts() {
     for layout in ["debian", "rpm", "yaml+data-link", "host-names", "any-address"] {
         println!("layout {layout}");
-        maintain(layout).await;
+        check_maintenance(layout).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_live_data_above_the_quota_keeps_the_alarm_until_the_quota_is_raised() {
-    let cluster = Cluster::with_small_quota("yaml", 20).await;
-    let app = &cluster.site.app;
+    let cluster = LabCluster::with_small_quota("yaml", 20).await;
+    let app = &cluster.env.app;
     cluster.fill_to_alarm().await;
-    let operation = app.start_operation("reclaim_space", cluster.alone()).await;
-    let paused = app.rest(&operation, PATIENCE).await;
+    let operation = app.start_operation("reclaim_space", cluster.id_params()).await;
+    let paused = app.wait_idle(&operation, TIMEOUT).await;
     let reason = paused["summary"]["reason"].to_string();
     assert!(reason.contains("the live data") && reason.contains("raise the quota"), "{}", paused["summary"]);
-    assert!(cluster.site.etcdctl(0, "alarm list").await.contains("NOSPACE"));
+    assert!(cluster.env.etcdctl(0, "alarm list").await.contains("NOSPACE"));
 
     app.post(&format!("/operations/{operation}/hand-over"), json!({})).await;
     cluster.run("edit_settings", json!({"cluster": cluster.id, "settings": {"quota": 4 * QUOTA}})).await;
-    cluster.run("reclaim_space", cluster.alone()).await;
+    cluster.run("reclaim_space", cluster.id_params()).await;
     cluster.assert_writable_and_intact(4 * QUOTA).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_both_alarms_end_although_the_console_is_killed_in_every_step() {
-    let mut cluster = Cluster::with_small_quota("yaml", 0).await;
+async fn soak_both_alarms_are_cleared_despite_sigkill_in_every_step() {
+    let mut cluster = LabCluster::with_small_quota("yaml", 0).await;
     cluster.fill_to_alarm().await;
-    let operation = cluster.site.app.start_operation("reclaim_space", cluster.alone()).await;
-    sigkill_in_every_step(&mut cluster.site, &operation).await;
+    let operation = cluster.env.app.start_operation("reclaim_space", cluster.id_params()).await;
+    sigkill_in_every_step(&mut cluster.env, &operation).await;
     cluster.assert_writable_and_intact(3 << 20).await;
     cluster.alter_database().await;
-    let operation = cluster.site.app.start_operation("repair_corruption", cluster.alone()).await;
-    sigkill_in_every_step(&mut cluster.site, &operation).await;
+    let operation = cluster.env.app.start_operation("repair_corruption", cluster.id_params()).await;
+    sigkill_in_every_step(&mut cluster.env, &operation).await;
     cluster.assert_writable_and_intact(3 << 20).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_the_runbooks_end_both_alarms() {
-    let cluster = Cluster::with_small_quota("yaml", 0).await;
+async fn soak_runbooks_clear_both_alarms() {
+    let cluster = LabCluster::with_small_quota("yaml", 0).await;
     cluster.fill_to_alarm().await;
     cluster.run_runbook("reclaim_space").await;
     cluster.assert_writable_and_intact(3 << 20).await;

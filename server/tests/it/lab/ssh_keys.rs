@@ -12,61 +12,61 @@ use tokio::process::Command;
 
 /// Makes a key pair; the public line.
 async fn keygen(file: &Path, passphrase: &str) -> String {
-    let how = ["-q", "-t", "ed25519", "-N", passphrase, "-f"];
-    let made = Command::new("ssh-keygen").args(how).arg(file).status().await;
-    assert!(made.expect("ssh-keygen").success());
+    let args = ["-q", "-t", "ed25519", "-N", passphrase, "-f"];
+    let status = Command::new("ssh-keygen").args(args).arg(file).status().await;
+    assert!(status.expect("ssh-keygen").success());
     fs::read_to_string(file.with_extension("pub")).expect("a public key").trim().to_owned()
 }
 
 /// Lets this key log in, and no other.
-async fn only(lab: &Lab, host: &LabHost, public: &str) {
+async fn authorize_only(lab: &Lab, host: &LabHost, public: &str) {
     lab.exec(host, &format!("printf '%s\\n' '{public}' >/home/{}/.ssh/authorized_keys", logins::SUDO)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_is_entered_with_an_imported_key_and_with_an_agents() {
+async fn host_login_works_with_an_imported_key_and_with_an_ssh_agent() {
     let lab = Lab::lease(1).await;
     let host = &lab.hosts()[0];
     let dir = tempfile::Builder::new().prefix("q").tempdir_in("/tmp").expect("a directory");
     let app = App::start(env!("CARGO_BIN_EXE_quorate"), &dir.path().join("data"), &[]).await;
-    let (imported, held) = (dir.path().join("imported"), dir.path().join("held"));
+    let (imported, agent_key_file) = (dir.path().join("imported"), dir.path().join("held"));
 
-    only(&lab, host, &keygen(&imported, "hush hush").await).await;
+    authorize_only(&lab, host, &keygen(&imported, "hush hush").await).await;
     let private = fs::read_to_string(&imported).expect("a private key");
     let key = json!({"name": "build", "private_key": private, "passphrase": "hush hush"});
     let key = app.post("/ssh-keys", key).await;
-    let line = json!({"target": host.target(logins::SUDO), "name": host.name, "key": key["id"]});
-    let id = text(&app.post("/hosts", json!({ "hosts": [line] })).await[0]["id"]);
-    let offered = app.offered(&id).await;
+    let host_entry = json!({"target": host.target(logins::SUDO), "name": host.name, "key": key["id"]});
+    let id = text(&app.post("/hosts", json!({ "hosts": [host_entry] })).await[0]["id"]);
+    let offered = app.offered_fingerprints(&id).await;
     app.post(&format!("/hosts/{id}/trust"), json!({ "fingerprints": offered })).await;
     let facts = format!("/hosts/{id}/facts");
     let row = app.post(&facts, json!({})).await;
     assert_eq!((&row["facts"]["hostname"], &row["key"]), (&json!(host.name), &key["id"]), "{row}");
 
-    only(&lab, host, &keygen(&held, "").await).await;
+    authorize_only(&lab, host, &keygen(&agent_key_file, "").await).await;
     let socket = dir.path().join("agent");
     let mut agent = Command::new("ssh-agent");
     agent.arg("-D").arg("-a").arg(&socket).stdout(Stdio::null()).kill_on_drop(true);
     let mut agent = agent.spawn().expect("ssh-agent");
-    let new = json!({"name": "agent", "socket": socket});
-    let kept = until_some(Duration::from_secs(20), "the agent answers", async || {
-        let (status, row) = app.request(Method::POST, "/ssh-keys/agents", Some(new.clone())).await;
+    let new_agent = json!({"name": "agent", "socket": socket});
+    let stored_agent = until_some(Duration::from_secs(20), "the agent answers", async || {
+        let (status, row) = app.request(Method::POST, "/ssh-keys/agents", Some(new_agent.clone())).await;
         (status == StatusCode::CREATED).then_some(row)
     })
     .await;
-    let enter = async |key: &Value| {
+    let connect_with = async |key: &Value| {
         let edit = json!({"name": host.name, "target": host.target(logins::SUDO), "elevation": "sudo", "key": key});
         let (status, row) = app.request(Method::PUT, &format!("/hosts/{id}"), Some(edit)).await;
         assert_eq!((status, &row["key"]), (StatusCode::OK, key), "{row}");
         app.request(Method::POST, &facts, Some(json!({}))).await
     };
-    let (status, problem) = enter(&kept["id"]).await;
+    let (status, problem) = connect_with(&stored_agent["id"]).await;
     assert_eq!(status, StatusCode::BAD_GATEWAY, "it has no key yet: {problem}");
-    let add = Command::new("ssh-add").arg("-q").arg(&held).env("SSH_AUTH_SOCK", &socket).status().await;
+    let add = Command::new("ssh-add").arg("-q").arg(&agent_key_file).env("SSH_AUTH_SOCK", &socket).status().await;
     assert!(add.expect("ssh-add").success());
     let row = app.post(&facts, json!({})).await;
-    assert_eq!((&row["facts"]["hostname"], &row["key"]), (&json!(host.name), &kept["id"]), "{row}");
-    let (status, problem) = enter(&key["id"]).await;
+    assert_eq!((&row["facts"]["hostname"], &row["key"]), (&json!(host.name), &stored_agent["id"]), "{row}");
+    let (status, problem) = connect_with(&key["id"]).await;
     assert_eq!(status, StatusCode::BAD_GATEWAY, "the other key opens nothing any more: {problem}");
     agent.kill().await.expect("ended");
 }

@@ -1,7 +1,7 @@
 //! The manual's commands and the systemd unit on a real host: the console starts, is ready, keeps its key out of the data directory,
 //! reaches other hosts, and survives what an operator does with it.
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use quorate_testkit::{
     app::text,
     lab::{Lab, LabHost, logins},
@@ -12,14 +12,14 @@ use serde_json::{Value, json};
 use std::path::Path;
 
 /// Puts a file on the host.
-async fn put(lab: &Lab, host: &LabHost, path: &str, mode: &str, content: &[u8]) {
+async fn write_file(lab: &Lab, host: &LabHost, path: &str, mode: &str, content: &[u8]) {
     let output = lab.exec_with_input(host, &format!("cat >{path} && chmod {mode} {path}"), content).await;
     assert!(output.status.success(), "{path}: {output:?}");
 }
 
 /// The commands of the manual's "Install without a package", for this host: without building, and with a certificate
 /// that is made where an operator would put theirs.
-fn manual(address: &str) -> String {
+fn manual_commands(address: &str) -> String {
     let text = include_str!("../../../../docs/installation.md");
     let section = text.split_once("## Install without a package").expect("the section").1;
     let block = section.split_once("```sh\n").and_then(|(_, rest)| rest.split_once("```")).expect("its commands").0;
@@ -38,75 +38,79 @@ fn manual(address: &str) -> String {
 }
 
 /// Asks the console on the host, as a program with a token does; its certificate is its own.
-async fn ask(host: &LabHost, token: &str, method: Method, path: &str, body: &Value) -> Value {
+async fn call_api(host: &LabHost, token: &str, method: Method, path: &str, body: &Value) -> Value {
     // Another test of this process may have done it.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let client = Client::builder().tls_danger_accept_invalid_certs(true).build().expect("client");
     let url = format!("https://{}:8443/api/v1{path}", host.address);
     let request = client.request(method, url).bearer_auth(token);
     let request = if body.is_null() { request } else { request.json(body) };
-    let answer = request.send().await.expect(path);
-    let (status, body) = (answer.status(), answer.json().await.unwrap_or_default());
+    let response = request.send().await.expect(path);
+    let (status, body) = (response.status(), response.json().await.unwrap_or_default());
     assert!(status.is_success(), "{path}: {status} {body}");
     body
 }
 
 /// The console reaches another host by SSH from under its hardened unit.
-async fn reaches(host: &LabHost, lab: &Lab, other: &LabHost, token: &str) {
-    let key = text(&ask(host, token, Method::GET, "/ssh-key", &Value::Null).await["public_key"]);
+async fn assert_reaches_host(host: &LabHost, lab: &Lab, other: &LabHost, token: &str) {
+    let key = text(&call_api(host, token, Method::GET, "/ssh-key", &Value::Null).await["public_key"]);
     lab.authorize_on(other, &key).await;
-    let line = json!({"target": other.target(logins::SUDO), "name": other.name});
-    let added = ask(host, token, Method::POST, "/hosts", &json!({ "hosts": [line] })).await;
+    let host_entry = json!({"target": other.target(logins::SUDO), "name": other.name});
+    let added = call_api(host, token, Method::POST, "/hosts", &json!({ "hosts": [host_entry] })).await;
     let path = format!("/hosts/{}", text(&added[0]["id"]));
-    let offered = until_some(PATIENCE, "the host's keys are there", async || {
-        let trust = ask(host, token, Method::GET, &path, &Value::Null).await["trust"].take();
+    let offered = until_some(TIMEOUT, "the host's keys are there", async || {
+        let trust = call_api(host, token, Method::GET, &path, &Value::Null).await["trust"].take();
         trust["offered"].as_array().filter(|keys| !keys.is_empty()).cloned()
     })
     .await;
-    let prints: Vec<&Value> = offered.iter().map(|key| &key["fingerprint"]).collect();
-    ask(host, token, Method::POST, &format!("{path}/trust"), &json!({ "fingerprints": prints })).await;
-    let looked = ask(host, token, Method::POST, &format!("{path}/facts"), &json!({})).await;
-    assert_eq!(looked["facts"]["hostname"], json!(other.name), "{looked}");
+    let fingerprints: Vec<&Value> = offered.iter().map(|key| &key["fingerprint"]).collect();
+    call_api(host, token, Method::POST, &format!("{path}/trust"), &json!({ "fingerprints": fingerprints })).await;
+    let checked = call_api(host, token, Method::POST, &format!("{path}/facts"), &json!({})).await;
+    assert_eq!(checked["facts"]["hostname"], json!(other.name), "{checked}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_manual_says_runs_the_console_on_a_host_of_its_own() {
+async fn manual_installation_commands_run_the_console_under_systemd() {
     let lab = Lab::lease(2).await;
     let (host, other) = (&lab.hosts()[0], &lab.hosts()[1]);
     let binary = std::fs::read(Path::new(env!("CARGO_BIN_EXE_quorate"))).expect("the binary");
-    put(&lab, host, "/usr/local/bin/quorate", "0755", &binary).await;
+    write_file(&lab, host, "/usr/local/bin/quorate", "0755", &binary).await;
     drop(binary);
-    let ran = lab.exec_with_input(host, "bash", manual(&host.address).as_bytes()).await;
-    assert!(ran.status.success(), "{ran:?}");
+    let output = lab.exec_with_input(host, "bash", manual_commands(&host.address).as_bytes()).await;
+    assert!(output.status.success(), "{output:?}");
     let verified = lab.try_exec(host, "systemd-analyze verify /etc/systemd/system/quorate.service").await;
-    let said = String::from_utf8_lossy(&verified.stderr).into_owned();
-    assert!(verified.status.success() && !said.contains("quorate.service:"), "{said}");
+    let stderr = String::from_utf8_lossy(&verified.stderr).into_owned();
+    assert!(verified.status.success() && !stderr.contains("quorate.service:"), "{stderr}");
 
-    let healthy = "quorate healthcheck --config /etc/quorate/quorate.toml";
-    let ready = async || {
-        until(PATIENCE, "the console is ready", async || lab.try_exec(host, healthy).await.status.success()).await;
+    let healthcheck = "quorate healthcheck --config /etc/quorate/quorate.toml";
+    let wait_until_ready = async || {
+        until(TIMEOUT, "the console is ready", async || lab.try_exec(host, healthcheck).await.status.success()).await;
     };
-    ready().await;
+    wait_until_ready().await;
     let link = lab.exec(host, "cat /var/lib/quorate/setup-code").await;
     assert!(link.starts_with(&format!("https://{}:8443/setup#", host.address)), "{link}");
-    let place =
+    let listing =
         lab.exec(host, "stat -c '%U %a' /var/lib/quorate /var/lib/quorate/quorate.db; ls /var/lib/quorate").await;
-    assert!(place.starts_with("quorate 700\nquorate 600\n"), "{place}");
-    assert!(!place.contains("master.key"), "the key does not lie beside the database: {place}");
+    assert!(listing.starts_with("quorate 700\nquorate 600\n"), "{listing}");
+    assert!(!listing.contains("master.key"), "the key does not lie beside the database: {listing}");
     let score = lab.exec(host, "systemd-analyze security quorate.service --no-pager | tail -1").await;
     let score: f64 = score.split_whitespace().find_map(|word| word.parse().ok()).unwrap_or_else(|| panic!("{score}"));
     assert!(score < 3.0, "exposure {score}");
 
     // What an operator does beside it, as root.
-    let cli =
-        |words: &str| format!("printf 'tide lamp orbit fig' | quorate {words} --config /etc/quorate/quorate.toml");
+    let cli = |args: &str| format!("printf 'tide lamp orbit fig' | quorate {args} --config /etc/quorate/quorate.toml");
     lab.exec(host, &cli("user add --name anna --role admin --password-stdin")).await;
     let token = lab.exec(host, &cli("token create --name ci --role admin")).await;
-    reaches(host, &lab, other, token.split_whitespace().find(|word| word.starts_with("quorate_")).expect("a token"))
-        .await;
+    assert_reaches_host(
+        host,
+        &lab,
+        other,
+        token.split_whitespace().find(|word| word.starts_with("quorate_")).expect("a token"),
+    )
+    .await;
     assert!(lab.exec(host, &cli("audit verify")).await.contains("The audit log is intact"));
-    let owners = "find /var/lib/quorate ! -user quorate";
-    assert_eq!(lab.exec(host, owners).await, "", "nothing belongs to root afterwards");
+    let find_foreign_owners = "find /var/lib/quorate ! -user quorate";
+    assert_eq!(lab.exec(host, find_foreign_owners).await, "", "nothing belongs to root afterwards");
     lab.exec(host, "systemctl reload quorate && systemctl is-active quorate").await;
 
     // Another master key.
@@ -114,10 +118,10 @@ async fn what_the_manual_says_runs_the_console_on_a_host_of_its_own() {
     let rotated = lab.exec(host, &cli("secrets rotate")).await;
     assert!(rotated.contains("/etc/quorate/master.key"), "{rotated}");
     lab.exec(host, "systemctl start quorate").await;
-    ready().await;
+    wait_until_ready().await;
     let key = lab.exec(host, "stat -c '%U %a' /etc/quorate/master.key /etc/quorate/master.key.old").await;
     assert_eq!(key, "root 600\nroot 600\n");
-    assert_eq!(lab.exec(host, owners).await, "");
+    assert_eq!(lab.exec(host, find_foreign_owners).await, "");
 
     // systemd before version 247 ignores LoadCredential. The manual then gives the key to the service user.
     let old_systemd = "sed -i /^LoadCredential=/d /etc/systemd/system/quorate.service && systemctl daemon-reload";
@@ -125,11 +129,11 @@ async fn what_the_manual_says_runs_the_console_on_a_host_of_its_own() {
     assert!(include_str!("../../../../docs/installation.md").contains(chown));
     lab.exec(host, &format!("{old_systemd} && {chown} && systemctl stop quorate")).await;
     lab.exec(host, &format!("{} && systemctl start quorate", cli("secrets rotate"))).await;
-    ready().await;
+    wait_until_ready().await;
 
     // Killed, it comes back; stopped, it is gone.
     lab.exec(host, "systemctl kill --signal=KILL quorate").await;
-    ready().await;
+    wait_until_ready().await;
     let journal = lab.exec(host, "journalctl -u quorate --no-pager -o cat").await;
     assert!(journal.contains("serving this certificate") && !journal.contains("panicked"), "{journal}");
     lab.exec(host, "systemctl stop quorate && ! systemctl is-active quorate").await;

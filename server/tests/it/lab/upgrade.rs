@@ -2,7 +2,7 @@
 
 mod soak;
 
-use super::{PATIENCE, cluster::Cluster};
+use super::{TIMEOUT, cluster::LabCluster};
 use futures::future::join_all;
 use quorate_testkit::{
     app::text,
@@ -15,63 +15,63 @@ const FILES: &str = "find /etc/etcd* /etc/default/etcd /etc/systemd/system/etcd.
     /usr/local/bin/etcd* -type f -exec sha256sum {} + 2>/dev/null | sort";
 
 /// An adopted cluster on all hosts of its site, with the key `kept`.
-struct Upgrade(Cluster);
+struct UpgradeFixture(LabCluster);
 
-impl Upgrade {
+impl UpgradeFixture {
     async fn adopt(layout: &str, members: usize) -> Self {
-        let cluster = Cluster::adopted(layout, members, members).await;
-        cluster.site.etcdctl(0, "put kept yes").await;
+        let cluster = LabCluster::adopted(layout, members, members).await;
+        cluster.env.etcdctl(0, "put kept yes").await;
         Self(cluster)
     }
 
     fn params(&self, version: &str) -> Value {
-        json!({"cluster": self.0.id, "version": version, "download_url": self.0.site.lab.mirror()})
+        json!({"cluster": self.0.id, "version": version, "download_url": self.0.env.lab.mirror()})
     }
 
-    async fn on_all(&self, script: &str) -> Vec<String> {
-        let lab = &self.0.site.lab;
+    async fn exec_on_all(&self, script: &str) -> Vec<String> {
+        let lab = &self.0.env.lab;
         join_all(lab.hosts().iter().map(|host| lab.exec(host, script))).await
     }
 
-    async fn on(&self, host: usize, script: &str) -> String {
-        self.0.site.lab.exec(&self.0.site.lab.hosts()[host], script).await
+    async fn exec_on(&self, host: usize, script: &str) -> String {
+        self.0.env.lab.exec(&self.0.env.lab.hosts()[host], script).await
     }
 
     /// Fetches an HTTP path from the member on this host.
     async fn get(&self, host: usize, path: &str) -> String {
-        let address = &self.0.site.lab.hosts()[host].address;
+        let address = &self.0.env.lab.hosts()[host].address;
         let tls = "--cacert ca.pem --cert client.pem --key client.key";
         let curl = format!(
             "cd /root/client; if [ -e ca.pem ]; then curl -fsS {tls} https://{address}:2379{path}
              else curl -fsS http://{address}:2379{path}; fi"
         );
-        self.on(host, &curl).await
+        self.exec_on(host, &curl).await
     }
 
-    async fn running(&self, host: usize) -> Value {
+    async fn running_versions(&self, host: usize) -> Value {
         serde_json::from_str(&self.get(host, "/version").await).expect("JSON")
     }
 
     /// Every member runs `version`, accepts a write and has the data, and nothing is left staged.
     async fn assert_version(&self, version: &str) {
-        let (site, line) = (&self.0.site, &version[..3]);
-        for host in 0..site.ids.len() {
-            let running = self.running(host).await;
+        let (env, minor) = (&self.0.env, &version[..3]);
+        for host in 0..env.host_ids.len() {
+            let running = self.running_versions(host).await;
             assert_eq!(running["etcdserver"], version, "host {host}: {running}");
-            assert_eq!(running["etcdcluster"], format!("{line}.0"), "host {host}: {running}");
-            site.etcdctl(host, "--command-timeout=30s put written yes").await;
-            assert_eq!(site.etcdctl(host, "get kept --print-value-only").await, "yes\n", "host {host}");
+            assert_eq!(running["etcdcluster"], format!("{minor}.0"), "host {host}: {running}");
+            env.etcdctl(host, "--command-timeout=30s put written yes").await;
+            assert_eq!(env.etcdctl(host, "get kept --print-value-only").await, "yes\n", "host {host}");
         }
-        let staged = self.on_all("ls -d /usr/bin/.quorate-* /usr/local/bin/.quorate-* 2>/dev/null; true").await;
+        let staged = self.exec_on_all("ls -d /usr/bin/.quorate-* /usr/local/bin/.quorate-* 2>/dev/null; true").await;
         assert_eq!(staged.concat(), "");
     }
 
     /// Index of the host whose member leads.
-    async fn leader(&self) -> usize {
+    async fn leader_index(&self) -> usize {
         let view = self.0.view().await;
         let leader = view["members"].as_array().expect("members").iter().find(|member| member["id"] == view["leader"]);
         let host = text(&leader.expect("a leader")["host"]);
-        self.0.site.ids.iter().position(|id| *id == host).expect("its host")
+        self.0.env.host_ids.iter().position(|id| *id == host).expect("its host")
     }
 
     /// Keeps the member on this host from starting on `version`.
@@ -82,44 +82,44 @@ impl Upgrade {
              printf '[Service]\\nExecStartPre=/bin/sh /etc/refuse\\n' >/run/systemd/system/etcd.service.d/refuse.conf
              systemctl daemon-reload"
         );
-        self.on(host, &script).await;
+        self.exec_on(host, &script).await;
     }
 
     /// Starts an operation that must pause after it has rolled back one member.
     async fn run_until_failure(&self, kind: &str, version: &str) -> String {
-        let app = &self.0.site.app;
+        let app = &self.0.env.app;
         let operation = app.start_operation(kind, self.params(version)).await;
-        let summary = &app.rest(&operation, PATIENCE).await["summary"];
+        let summary = &app.wait_idle(&operation, TIMEOUT).await["summary"];
         assert_eq!(summary["state"], "stuck", "{summary}");
         assert!(text(&summary["reason"]).ends_with("The step was rolled back"), "{summary}");
         operation
     }
 
     async fn roll_back(&self, operation: &str) {
-        let app = &self.0.site.app;
+        let app = &self.0.env.app;
         app.post(&format!("/operations/{operation}/undo"), json!({})).await;
-        let summary = &app.rest(operation, PATIENCE).await["summary"];
+        let summary = &app.wait_idle(operation, TIMEOUT).await["summary"];
         assert_eq!(summary["state"], "unwound", "{summary}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_member_is_restored_and_a_setting_survives_an_upgrade_and_a_downgrade() {
-    let upgrade = Upgrade::adopt(&format!("env-tls+fast+login+v{ETCD_3_5}"), 3).await;
-    let app = &upgrade.0.site.app;
-    upgrade.on_all("echo 'ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=\"true\"' >>/etc/etcd/etcd.conf").await;
-    let (before, last) = (upgrade.on_all(FILES).await, upgrade.leader().await);
-    upgrade.break_on(last, ETCD_3_6).await;
+async fn failed_upgrade_step_is_retried_and_a_setting_survives_a_downgrade() {
+    let upgrade = UpgradeFixture::adopt(&format!("env-tls+fast+login+v{ETCD_3_5}"), 3).await;
+    let app = &upgrade.0.env.app;
+    upgrade.exec_on_all("echo 'ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=\"true\"' >>/etc/etcd/etcd.conf").await;
+    let (before, leader) = (upgrade.exec_on_all(FILES).await, upgrade.leader_index().await);
+    upgrade.break_on(leader, ETCD_3_6).await;
 
     let operation = upgrade.run_until_failure("upgrade_cluster", ETCD_3_6).await;
-    assert_eq!(upgrade.running(last).await["etcdserver"], ETCD_3_5);
-    assert_eq!(upgrade.on(last, FILES).await, before[last]);
+    assert_eq!(upgrade.running_versions(leader).await["etcdserver"], ETCD_3_5);
+    assert_eq!(upgrade.exec_on(leader, FILES).await, before[leader]);
 
-    upgrade.on(last, ": >/etc/refuse").await;
+    upgrade.exec_on(leader, ": >/etc/refuse").await;
     app.post(&format!("/operations/{operation}/retry"), json!({})).await;
-    app.done(&operation, PATIENCE).await;
+    app.wait_done(&operation, TIMEOUT).await;
     upgrade.assert_version(ETCD_3_6).await;
-    let metrics = upgrade.get(last, "/metrics").await;
+    let metrics = upgrade.get(leader, "/metrics").await;
     let gate = metrics.lines().find(|line| line.contains("InitialCorruptCheck"));
     assert!(gate.is_some_and(|line| line.ends_with(" 1")), "{gate:?}");
     assert!(app.get("/snapshots").await.to_string().contains(&operation), "the upgrade took no snapshot");
@@ -128,5 +128,5 @@ async fn a_failed_member_is_restored_and_a_setting_survives_an_upgrade_and_a_dow
     params["source"] = json!({"from": "push"});
     upgrade.0.run("downgrade_cluster", params).await;
     upgrade.assert_version(ETCD_3_5).await;
-    assert_eq!(upgrade.on_all(FILES).await, before);
+    assert_eq!(upgrade.exec_on_all(FILES).await, before);
 }

@@ -1,8 +1,8 @@
 //! Upgrades with clients that they could break, and the settings that the editor writes for them.
 
 use super::{
-    PATIENCE,
-    cluster::Cluster,
+    TIMEOUT,
+    cluster::LabCluster,
     patroni::{LOGIN, Patroni},
 };
 use quorate_testkit::{
@@ -12,16 +12,16 @@ use quorate_testkit::{
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
-fn upgrade_to(cluster: &Cluster, version: &str) -> Value {
-    json!({"cluster": cluster.id, "version": version, "download_url": cluster.site.lab.mirror()})
+fn upgrade_params(cluster: &LabCluster, version: &str) -> Value {
+    json!({"cluster": cluster.id, "version": version, "download_url": cluster.env.lab.mirror()})
 }
 
-fn with_flags(cluster: &Cluster, flags: Value) -> Value {
+fn flag_params(cluster: &LabCluster, flags: Value) -> Value {
     json!({"cluster": cluster.id, "settings": {"flags": flags}})
 }
 
 /// The only failed check of the plan, as `name: answer. advice`.
-async fn refusal(cluster: &Cluster, params: Value) -> String {
+async fn failed_check(cluster: &LabCluster, params: Value) -> String {
     let plan = cluster.plan("upgrade_cluster", params).await;
     let failed: Vec<&Value> =
         plan["checks"].as_array().expect("checks").iter().filter(|check| check["verdict"] == "fail").collect();
@@ -29,89 +29,99 @@ async fn refusal(cluster: &Cluster, params: Value) -> String {
     format!("{}: {}. {}", text(&check["name"]), text(&check["answer"]), text(&check["advice"]))
 }
 
-async fn v2(cluster: &Cluster, method: &str, key: &str) {
-    let address = &cluster.site.lab.hosts()[0].address;
-    cluster.on_first(&format!("curl -fsS -X {method} http://{address}:2379/v2/keys{key} -d value=1")).await;
+async fn v2_request(cluster: &LabCluster, method: &str, key: &str) {
+    let address = &cluster.env.lab.hosts()[0].address;
+    cluster.exec_on_first(&format!("curl -fsS -X {method} http://{address}:2379/v2/keys{key} -d value=1")).await;
 }
 
-async fn assert_all_run(cluster: &Cluster, members: usize, version: &str) {
-    for host in &cluster.site.lab.hosts()[..members] {
-        let answer = cluster.on_first(&format!("curl -fsS http://{}:2379/version", host.address)).await;
-        assert!(answer.contains(&format!(r#""etcdserver":"{version}""#)), "{}: {answer}", host.name);
+async fn assert_all_run_version(cluster: &LabCluster, members: usize, version: &str) {
+    for host in &cluster.env.lab.hosts()[..members] {
+        let response = cluster.exec_on_first(&format!("curl -fsS http://{}:2379/version", host.address)).await;
+        assert!(response.contains(&format!(r#""etcdserver":"{version}""#)), "{}: {response}", host.name);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_live_v2_key_stops_the_upgrade_and_a_deleted_one_is_cleaned_up() {
-    let cluster = Cluster::on(1, 1).await;
+    let cluster = LabCluster::with_hosts(1, 1).await;
     let flags = json!({"enable-v2": "true", "experimental-corrupt-check-time": "1h", "heartbeat-interval": "20", "election-timeout": "200"});
-    cluster.run("edit_settings", with_flags(&cluster, flags)).await;
-    v2(&cluster, "PUT", "/legacy").await;
-    let refused = refusal(&cluster, upgrade_to(&cluster, ETCD_3_6)).await;
-    assert!(refused.starts_with("v2_data") && refused.contains("1 key: /legacy"), "{refused}");
+    cluster.run("edit_settings", flag_params(&cluster, flags)).await;
+    v2_request(&cluster, "PUT", "/legacy").await;
+    let failure = failed_check(&cluster, upgrade_params(&cluster, ETCD_3_6)).await;
+    assert!(failure.starts_with("v2_data") && failure.contains("1 key: /legacy"), "{failure}");
 
-    v2(&cluster, "DELETE", "/legacy").await;
-    cluster.run("upgrade_cluster", upgrade_to(&cluster, ETCD_3_6)).await;
-    assert_all_run(&cluster, 1, ETCD_3_6).await;
-    let file = cluster.on_first("cat /etc/etcd/etcd.conf").await;
+    v2_request(&cluster, "DELETE", "/legacy").await;
+    cluster.run("upgrade_cluster", upgrade_params(&cluster, ETCD_3_6)).await;
+    assert_all_run_version(&cluster, 1, ETCD_3_6).await;
+    let file = cluster.exec_on_first("cat /etc/etcd/etcd.conf").await;
     assert!(file.contains("\ncorrupt-check-time: 3600000000000\n"), "{file}");
     assert!(!file.contains("v2") && file.contains("snapshot-count: 100000\n"), "{file}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_v2_keys_behind_a_disabled_api_stop_the_upgrade_until_it_is_overridden() {
-    let cluster = Cluster::adopted("rpm", 3, 3).await;
-    cluster.site.etcdctl(0, "put kept yes").await;
-    cluster.run("edit_settings", with_flags(&cluster, json!({"enable-v2": "true"}))).await;
-    v2(&cluster, "PUT", "/service/old/initialize").await;
-    cluster.run("edit_settings", with_flags(&cluster, json!({"enable-v2": ""}))).await;
-    let mut params = upgrade_to(&cluster, ETCD_3_7);
-    let refused = refusal(&cluster, params.clone()).await;
-    assert!(refused.contains("Patroni cluster /service/old"), "{refused}");
+    let cluster = LabCluster::adopted("rpm", 3, 3).await;
+    cluster.env.etcdctl(0, "put kept yes").await;
+    cluster.run("edit_settings", flag_params(&cluster, json!({"enable-v2": "true"}))).await;
+    v2_request(&cluster, "PUT", "/service/old/initialize").await;
+    cluster.run("edit_settings", flag_params(&cluster, json!({"enable-v2": ""}))).await;
+    let mut params = upgrade_params(&cluster, ETCD_3_7);
+    let failure = failed_check(&cluster, params.clone()).await;
+    assert!(failure.contains("Patroni cluster /service/old"), "{failure}");
 
     params["ignore_client_checks"] = json!(true);
     cluster.run("upgrade_cluster", params).await;
-    assert_all_run(&cluster, 3, ETCD_3_7).await;
-    assert_eq!(cluster.site.etcdctl(2, "get kept --print-value-only").await.trim(), "yes");
+    assert_all_run_version(&cluster, 3, ETCD_3_7).await;
+    assert_eq!(cluster.env.etcdctl(2, "get kept --print-value-only").await.trim(), "yes");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_three_members_with_the_v2_api_and_an_empty_directory_are_upgraded() {
-    let cluster = Cluster::adopted("rpm", 3, 3).await;
-    cluster.run("edit_settings", with_flags(&cluster, json!({"enable-v2": "true"}))).await;
-    v2(&cluster, "PUT", "/directory/key").await;
-    v2(&cluster, "DELETE", "/directory/key").await;
-    cluster.run("upgrade_cluster", upgrade_to(&cluster, ETCD_3_6)).await;
-    assert_all_run(&cluster, 3, ETCD_3_6).await;
+    let cluster = LabCluster::adopted("rpm", 3, 3).await;
+    cluster.run("edit_settings", flag_params(&cluster, json!({"enable-v2": "true"}))).await;
+    v2_request(&cluster, "PUT", "/directory/key").await;
+    v2_request(&cluster, "DELETE", "/directory/key").await;
+    cluster.run("upgrade_cluster", upgrade_params(&cluster, ETCD_3_6)).await;
+    assert_all_run_version(&cluster, 3, ETCD_3_6).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_value_that_etcd_rejects_is_rolled_back_on_the_first_member() {
     // Two members have no quorum while one of them is down.
-    let cluster = Cluster::adopted("rpm", 2, 2).await;
-    let (app, lab) = (&cluster.site.app, &cluster.site.lab);
-    let changed = async || {
+    let cluster = LabCluster::adopted("rpm", 2, 2).await;
+    let (app, lab) = (&cluster.env.app, &cluster.env.lab);
+    let changed_hosts = async || {
         let mut count = 0;
         for host in lab.hosts() {
             count += usize::from(lab.exec(host, "cat /etc/etcd/etcd.conf").await.contains("NO_SUCH_CIPHER"));
         }
         count
     };
-    let params = with_flags(&cluster, json!({"cipher-suites": "NO_SUCH_CIPHER", "auth-token": "no-such-provider"}));
+    let params = flag_params(&cluster, json!({"cipher-suites": "NO_SUCH_CIPHER", "auth-token": "no-such-provider"}));
     let operation = app.start_operation("edit_settings", params).await;
-    let paused = app.rest(&operation, PATIENCE).await;
-    assert_eq!((text(&paused["summary"]["state"]).as_str(), changed().await), ("stuck", 0), "{}", paused["summary"]);
-    cluster.healthy(2).await;
+    let paused = app.wait_idle(&operation, TIMEOUT).await;
+    assert_eq!(
+        (text(&paused["summary"]["state"]).as_str(), changed_hosts().await),
+        ("stuck", 0),
+        "{}",
+        paused["summary"]
+    );
+    cluster.wait_healthy(2).await;
 
     app.post(&format!("/operations/{operation}/undo"), json!({})).await;
-    let ended = app.rest(&operation, PATIENCE).await;
-    assert_eq!((text(&ended["summary"]["state"]).as_str(), changed().await), ("unwound", 0), "{}", ended["summary"]);
-    cluster.healthy(2).await;
+    let rolled_back = app.wait_idle(&operation, TIMEOUT).await;
+    assert_eq!(
+        (text(&rolled_back["summary"]["state"]).as_str(), changed_hosts().await),
+        ("unwound", 0),
+        "{}",
+        rolled_back["summary"]
+    );
+    cluster.wait_healthy(2).await;
 }
 
 /// A cluster on 3.5.16 with authentication, and a Patroni that logs in.
-async fn with_patroni(programs: impl FnOnce(&Cluster) -> PathBuf) -> (Cluster, Patroni) {
-    let cluster = Cluster::adopted("rpm+login", 3, 3).await;
+async fn with_patroni(bin_dir: impl FnOnce(&LabCluster) -> PathBuf) -> (LabCluster, Patroni) {
+    let cluster = LabCluster::adopted("rpm+login", 3, 3).await;
     let (user, password) = LOGIN;
     for command in [
         format!("role add {user}"),
@@ -119,28 +129,28 @@ async fn with_patroni(programs: impl FnOnce(&Cluster) -> PathBuf) -> (Cluster, P
         format!("user add {user}:{password}"),
         format!("user grant-role {user} {user}"),
     ] {
-        cluster.site.etcdctl(0, &command).await;
+        cluster.env.etcdctl(0, &command).await;
     }
     let endpoints: Vec<String> =
-        cluster.site.lab.hosts().iter().map(|host| format!("http://{}:2379", host.address)).collect();
-    let patroni = Patroni::start(programs(&cluster), &endpoints, Some(LOGIN)).await;
+        cluster.env.lab.hosts().iter().map(|host| format!("http://{}:2379", host.address)).collect();
+    let patroni = Patroni::start(bin_dir(&cluster), &endpoints, Some(LOGIN)).await;
     (cluster, patroni)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_current_patroni_keeps_committing_up_to_3_7() {
-    let (cluster, mut patroni) = with_patroni(|cluster| Patroni::current(&cluster.site.lab)).await;
-    cluster.run("upgrade_cluster", upgrade_to(&cluster, ETCD_3_7)).await;
-    assert_all_run(&cluster, 3, ETCD_3_7).await;
+async fn soak_current_patroni_keeps_committing_during_an_upgrade_to_3_7() {
+    let (cluster, mut patroni) = with_patroni(|cluster| Patroni::pypi_bin_dir(&cluster.env.lab)).await;
+    cluster.run("upgrade_cluster", upgrade_params(&cluster, ETCD_3_7)).await;
+    assert_all_run_version(&cluster, 3, ETCD_3_7).await;
     patroni.assert_undisturbed().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_debians_patroni_stops_the_plan() {
-    let (cluster, mut patroni) = with_patroni(|_| Patroni::debian()).await;
-    let mut params = upgrade_to(&cluster, ETCD_3_7);
-    let refused = refusal(&cluster, params.clone()).await;
-    assert!(refused.starts_with("patroni_version: pg1 (Patroni ") && refused.contains("3.3.9, 4.0.8"), "{refused}");
+async fn soak_outdated_debian_patroni_blocks_the_upgrade_plan() {
+    let (cluster, mut patroni) = with_patroni(|_| Patroni::debian_bin_dir()).await;
+    let mut params = upgrade_params(&cluster, ETCD_3_7);
+    let failure = failed_check(&cluster, params.clone()).await;
+    assert!(failure.starts_with("patroni_version: pg1 (Patroni ") && failure.contains("3.3.9, 4.0.8"), "{failure}");
 
     params["ignore_client_checks"] = json!(true);
     let plan = cluster.plan("upgrade_cluster", params).await;

@@ -1,6 +1,6 @@
 //! A member gets other addresses on real hosts: etcd lists them, every file has them, and it is found there.
 
-use super::{PATIENCE, cluster::Cluster};
+use super::{TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{app::text, lab::LabHost, until::until};
 use serde_json::{Value, json};
 
@@ -14,23 +14,23 @@ fn url(host: &LabHost, port: u16) -> String {
     format!("http://{}:{port}", host.address)
 }
 
-impl Cluster {
+impl LabCluster {
     /// Parameters by which the member on `host` gets these ports.
-    async fn ports(&self, host: &LabHost, peer: u16, client: Option<u16>) -> Value {
+    async fn url_params(&self, host: &LabHost, peer: u16, client: Option<u16>) -> Value {
         let client = client.map_or(String::new(), |port| url(host, port));
         let member = self.member_id(host).await;
         json!({"cluster": self.id, "member": member, "peer_url": url(host, peer), "client_url": client})
     }
 
     /// The screen, etcd and every etcd.conf say that the member on `host` is at these ports.
-    async fn assert_at(&self, host: &LabHost, peer: u16, client: u16) {
+    async fn assert_member_ports(&self, host: &LabHost, peer: u16, client: u16) {
         let (peer_url, client_url) = (url(host, peer), url(host, client));
-        until(PATIENCE, "the screen shows its addresses", async || {
+        until(TIMEOUT, "the screen shows its addresses", async || {
             let member = self.member(host).await.expect("a member");
             member["peer_urls"] == json!([peer_url]) && member["client_urls"] == json!([client_url])
         })
         .await;
-        let lab = &self.site.lab;
+        let lab = &self.env.lab;
         let etcdctl = format!("etcdctl --endpoints={client_url} --command-timeout=5s member list");
         let list = lab.exec(host, &etcdctl).await;
         assert!(list.contains(&format!(", {}, {peer_url}, {client_url}, false", host.name)), "{list}");
@@ -51,92 +51,92 @@ impl Cluster {
 
     /// Nothing on any host differs from what the cluster says of itself.
     async fn assert_no_drift(&self) {
-        let found = self.site.app.get(&format!("/clusters/{}/configurations", self.id)).await;
-        for member in found.as_array().expect("members") {
+        let report = self.env.app.get(&format!("/clusters/{}/configurations", self.id)).await;
+        for member in report.as_array().expect("members") {
             assert_eq!((&member["drift"], &member["problem"]), (&json!([]), &json!("")), "{}", member["name"]);
         }
     }
 
     /// Takes back an operation that is stuck.
-    async fn take_back(&self, operation: &str) {
-        self.site.app.post(&format!("/operations/{operation}/undo"), json!({})).await;
-        let undone = self.site.app.rest(operation, PATIENCE).await;
+    async fn roll_back(&self, operation: &str) {
+        self.env.app.post(&format!("/operations/{operation}/undo"), json!({})).await;
+        let undone = self.env.app.wait_idle(operation, TIMEOUT).await;
         assert_eq!(undone["summary"]["state"], "unwound", "{}", undone["summary"]);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_gets_both_ports_anew_and_then_the_leader_its_peer_port() {
-    let cluster = Cluster::of(3).await;
-    let hosts = cluster.site.lab.hosts();
-    let follower = &hosts[(cluster.leading().await + 1) % 3];
-    let ports = cluster.ports(follower, 2390, Some(2389)).await;
-    cluster.run("update_member_urls", ports.clone()).await;
-    cluster.assert_at(follower, 2390, 2389).await;
-    cluster.healthy(3).await;
+async fn changes_both_urls_of_a_follower_and_the_peer_url_of_the_leader() {
+    let cluster = LabCluster::with_members(3).await;
+    let hosts = cluster.env.lab.hosts();
+    let follower = &hosts[(cluster.leader_index().await + 1) % 3];
+    let params = cluster.url_params(follower, 2390, Some(2389)).await;
+    cluster.run("update_member_urls", params.clone()).await;
+    cluster.assert_member_ports(follower, 2390, 2389).await;
+    cluster.wait_healthy(3).await;
     cluster.assert_no_drift().await;
 
     // Once it is there, there is nothing to do.
-    let plan = cluster.plan("update_member_urls", ports).await;
-    let refused = plan["checks"].as_array().expect("checks").iter().find(|c| c["verdict"] == "fail").cloned();
-    assert_eq!(text(&refused.expect("a refusal")["advice"]), "Enter a different peer or client URL");
+    let plan = cluster.plan("update_member_urls", params).await;
+    let failed_check = plan["checks"].as_array().expect("checks").iter().find(|c| c["verdict"] == "fail").cloned();
+    assert_eq!(text(&failed_check.expect("a refusal")["advice"]), "Enter a different peer or client URL");
 
-    let leader = &hosts[cluster.leading().await];
+    let leader = &hosts[cluster.leader_index().await];
     let client = if leader.name == follower.name { 2389 } else { 2379 };
-    cluster.run("update_member_urls", cluster.ports(leader, 2395, None).await).await;
-    cluster.assert_at(leader, 2395, client).await;
-    cluster.healthy(3).await;
+    cluster.run("update_member_urls", cluster.url_params(leader, 2395, None).await).await;
+    cluster.assert_member_ports(leader, 2395, client).await;
+    cluster.wait_healthy(3).await;
     cluster.assert_no_drift().await;
 
     // They come up there by themselves, and the next plans find them.
     cluster.run("rolling_restart", json!({"cluster": cluster.id})).await;
-    cluster.healthy(3).await;
+    cluster.wait_healthy(3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_change_of_addresses_that_fails_is_taken_back_whole() {
-    let cluster = Cluster::of(3).await;
-    let lab = &cluster.site.lab;
+async fn soak_failed_url_change_is_fully_rolled_back() {
+    let cluster = LabCluster::with_members(3).await;
+    let lab = &cluster.env.lab;
     let hosts = lab.hosts();
-    let leading = cluster.leading().await;
-    let (moved, other) = (&hosts[(leading + 1) % 3], &hosts[(leading + 2) % 3]);
+    let leader_index = cluster.leader_index().await;
+    let (moved, other) = (&hosts[(leader_index + 1) % 3], &hosts[(leader_index + 2) % 3]);
     let before = (lab.exec(moved, CONF).await, lab.exec(other, CONF).await);
     let pid = lab.exec(moved, PID).await;
-    let stuck = async |locked: &LabHost| -> String {
+    let run_until_paused = async |locked: &LabHost| -> String {
         lab.exec(locked, LOCK).await;
-        let ports = cluster.ports(moved, 2390, Some(2389)).await;
-        let operation = cluster.site.app.start_operation("update_member_urls", ports).await;
-        let detail = cluster.site.app.rest(&operation, PATIENCE).await;
+        let params = cluster.url_params(moved, 2390, Some(2389)).await;
+        let operation = cluster.env.app.start_operation("update_member_urls", params).await;
+        let detail = cluster.env.app.wait_idle(&operation, TIMEOUT).await;
         assert_eq!(detail["summary"]["state"], "stuck", "{}", detail["summary"]);
         lab.exec(locked, UNLOCK).await;
         operation
     };
 
     // Its own file cannot be written, when etcd lists the new URL already: it was not restarted, and is not by the undo.
-    let operation = stuck(moved).await;
-    cluster.take_back(&operation).await;
-    cluster.assert_at(moved, 2380, 2379).await;
+    let operation = run_until_paused(moved).await;
+    cluster.roll_back(&operation).await;
+    cluster.assert_member_ports(moved, 2380, 2379).await;
     assert_eq!(lab.exec(moved, PID).await, pid, "a restart was not needed");
-    cluster.healthy(3).await;
+    cluster.wait_healthy(3).await;
 
     // Another's file cannot be written: it runs at its new addresses by then.
-    let operation = stuck(other).await;
+    let operation = run_until_paused(other).await;
     assert_ne!(lab.exec(moved, PID).await, pid);
-    cluster.healthy(3).await;
-    cluster.take_back(&operation).await;
-    cluster.assert_at(moved, 2380, 2379).await;
-    cluster.healthy(3).await;
+    cluster.wait_healthy(3).await;
+    cluster.roll_back(&operation).await;
+    cluster.assert_member_ports(moved, 2380, 2379).await;
+    cluster.wait_healthy(3).await;
     assert_eq!((lab.exec(moved, CONF).await, lab.exec(other, CONF).await), before);
     cluster.assert_no_drift().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_one_alone_moves_and_comes_back_although_nobody_else_vouches_for_it() {
-    let cluster = Cluster::on(1, 1).await;
-    let host = &cluster.site.lab.hosts()[0];
-    cluster.run("update_member_urls", cluster.ports(host, 2390, Some(2389)).await).await;
-    cluster.assert_at(host, 2390, 2389).await;
-    cluster.run("update_member_urls", cluster.ports(host, 2380, Some(2379)).await).await;
-    cluster.assert_at(host, 2380, 2379).await;
-    cluster.healthy(1).await;
+async fn soak_changes_the_url_of_a_single_member() {
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    let host = &cluster.env.lab.hosts()[0];
+    cluster.run("update_member_urls", cluster.url_params(host, 2390, Some(2389)).await).await;
+    cluster.assert_member_ports(host, 2390, 2389).await;
+    cluster.run("update_member_urls", cluster.url_params(host, 2380, Some(2379)).await).await;
+    cluster.assert_member_ports(host, 2380, 2379).await;
+    cluster.wait_healthy(1).await;
 }

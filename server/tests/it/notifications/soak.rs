@@ -5,7 +5,7 @@ use quorate_core::clock::{Clock, SystemClock};
 use quorate_domain::findings::Severity;
 use quorate_testkit::{
     app::{App, text},
-    etcd::{EtcdCluster, PATIENCE},
+    etcd::{EtcdCluster, SETTLE_TIMEOUT},
     pki::Pki,
     until::{until, until_some},
 };
@@ -23,7 +23,7 @@ const SMTP_SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/notific
 const ALERT_DEADLINE: Duration = Duration::from_secs(150);
 
 /// A loopback address that the kernel gives to no other test. A server can bind it with `SO_REUSEADDR`.
-fn reserve() -> (TcpSocket, SocketAddr) {
+fn reserve_address() -> (TcpSocket, SocketAddr) {
     let socket = TcpSocket::new_v4().expect("socket");
     socket.set_reuseaddr(true).expect("SO_REUSEADDR");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("port");
@@ -33,7 +33,7 @@ fn reserve() -> (TcpSocket, SocketAddr) {
 
 async fn serve(command: &mut Command, address: SocketAddr) -> Child {
     let mut child = command.kill_on_drop(true).spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    until(PATIENCE, "the server listens", async || {
+    until(SETTLE_TIMEOUT, "the server listens", async || {
         assert!(child.try_wait().expect("status").is_none(), "{command:?} exited");
         TcpStream::connect(address).await.is_ok()
     })
@@ -52,8 +52,8 @@ async fn get(url: &str) -> Value {
 async fn console(dir: &Path, etcd: &EtcdCluster) -> App {
     let app = App::start(BINARY, &dir.join("data"), &[]).await;
     let params = json!({"name": "orders", "endpoint": etcd.member(0).client_url()});
-    app.done(&app.start_operation("adopt_cluster", params).await, PATIENCE).await;
-    let id = until_some(PATIENCE, "the cluster has a leader", async || {
+    app.wait_done(&app.start_operation("adopt_cluster", params).await, SETTLE_TIMEOUT).await;
+    let id = until_some(SETTLE_TIMEOUT, "the cluster has a leader", async || {
         let cluster = &app.get("/clusters").await[0];
         cluster["leader"].is_string().then(|| text(&cluster["id"]))
     })
@@ -70,7 +70,7 @@ async fn email_arrives_with_starttls_implicit_tls_and_plaintext() {
     fs::write(dir.path().join("smtp.pem"), pair.certificate + &pair.key).unwrap();
     let app = App::start(BINARY, &dir.path().join("data"), &[]).await;
     for (mode, scheme) in [("starttls", "smtp"), ("implicit", "smtps"), ("plaintext", "smtp")] {
-        let (_reservation, address) = reserve();
+        let (_reservation, address) = reserve_address();
         let mut python = Command::new("/usr/bin/python3");
         let _server =
             serve(python.args([SMTP_SERVER, mode, &address.port().to_string()]).arg(dir.path()), address).await;
@@ -99,7 +99,7 @@ async fn email_arrives_with_starttls_implicit_tls_and_plaintext() {
         alert.finding.subject = "dü1\r\nBcc: c@example.net".into();
         enqueue(app.data_dir(), &[alert], SystemClock.now()).await;
         let file = dir.path().join(format!("{mode}.json"));
-        let mail = until_some(PATIENCE, mode, async || fs::read(&file).ok()).await;
+        let mail = until_some(SETTLE_TIMEOUT, mode, async || fs::read(&file).ok()).await;
         let mail: Value = serde_json::from_slice(&mail).unwrap();
         assert_eq!(mail["to"], request["to"]);
         let subject = text(&mail["headers"]["Subject"]).split_whitespace().collect::<Vec<_>>().join(" ");
@@ -114,7 +114,7 @@ async fn alertmanager_gets_an_outage_again_after_its_restart_and_then_the_resolu
     let (dir, mut etcd) = (tempfile::tempdir().unwrap(), EtcdCluster::start(1).await);
     let app = console(dir.path(), &etcd).await;
     fs::write(dir.path().join("alertmanager.yml"), "route: {receiver: none}\nreceivers: [{name: none}]\n").unwrap();
-    let (_reservation, address) = reserve();
+    let (_reservation, address) = reserve_address();
     let mut command = Command::new("prometheus-alertmanager");
     command.current_dir(dir.path()).arg(format!("--web.listen-address={address}"));
     command.args(["--cluster.listen-address=", "--config.file=alertmanager.yml", "--storage.path=alertmanager"]);
@@ -135,8 +135,8 @@ async fn alertmanager_gets_an_outage_again_after_its_restart_and_then_the_resolu
 
     server.kill().await.unwrap();
     let _server = serve(&mut command, address).await;
-    let again = until_some(ALERT_DEADLINE, "the outage arrives again", &outage).await;
-    assert_eq!((&again["fingerprint"], &again["startsAt"]), (&first["fingerprint"], &first["startsAt"]));
+    let resent = until_some(ALERT_DEADLINE, "the outage arrives again", &outage).await;
+    assert_eq!((&resent["fingerprint"], &resent["startsAt"]), (&first["fingerprint"], &first["startsAt"]));
 
     // The deadline is shorter than Alertmanager's own resolve_timeout of five minutes.
     etcd.member_mut(0).run();
@@ -171,20 +171,21 @@ async fn prometheus_discovers_the_members_and_evaluates_the_rules() {
         ],
     });
     fs::write(dir.path().join("prometheus.yml"), config.to_string()).unwrap();
-    let (_reservation, address) = reserve();
+    let (_reservation, address) = reserve_address();
     let mut command = Command::new("prometheus");
     command.current_dir(dir.path()).arg(format!("--web.listen-address={address}"));
     let _server = serve(command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb"]), address).await;
     let expect = async |series: usize, query: &str| {
         let url = format!("http://{address}/api/v1/query?query={query}");
-        let found = async || get(&url).await["data"]["result"].as_array().is_some_and(|all| all.len() == series);
-        until(ALERT_DEADLINE, query, found).await;
+        let has_series =
+            async || get(&url).await["data"]["result"].as_array().is_some_and(|results| results.len() == series);
+        until(ALERT_DEADLINE, query, has_series).await;
     };
     expect(3, r#"count by (member) (etcd_server_has_leader{cluster="orders",env="prod"})"#).await;
 
     // Nothing listens on the reserved port.
-    let (_closed, nowhere) = reserve();
-    app.post(CHANNELS, json!({"name": "dead", "kind": "webhook", "url": format!("http://{nowhere}")})).await;
+    let (_closed, closed_address) = reserve_address();
+    app.post(CHANNELS, json!({"name": "dead", "kind": "webhook", "url": format!("http://{closed_address}")})).await;
     etcd.member_mut(2).kill();
     expect(1, r#"up{job="etcd"}==0"#).await;
     expect(1, r#"ALERTS{alertname="QuorateAlert",alertstate="firing",cluster="orders",code="member_down"}"#).await;

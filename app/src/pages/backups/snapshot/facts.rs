@@ -7,23 +7,25 @@ use crate::{
     format, routes,
 };
 use leptos::prelude::*;
-use quorate_domain::snapshots::{Origin, Snapshot, V2_OMITTED, Vault, VaultPlace};
+use quorate_domain::snapshots::{Snapshot, SnapshotOrigin, V2_OMITTED, Vault, VaultLocation};
 
 /// `12 MiB of 40 MiB`.
-pub(super) fn progress_words(snapshot: &Snapshot) -> String {
-    let (now, of) = (snapshot.bytes.0, snapshot.expected.0);
-    match (snapshot.origin == Origin::Upload, of) {
-        (true, 0) => format!("Uploading: {}", format::bytes(now)),
-        (true, of) => format!("Uploading: {} of {}", format::bytes(now), format::bytes(of.max(now))),
+pub(super) fn progress_text(snapshot: &Snapshot) -> String {
+    let (received, total) = (snapshot.bytes.0, snapshot.expected.0);
+    match (snapshot.origin == SnapshotOrigin::Upload, total) {
+        (true, 0) => format!("Uploading: {}", format::bytes(received)),
+        (true, total) => format!("Uploading: {} of {}", format::bytes(received), format::bytes(total.max(received))),
         (false, 0) => "Taking snapshot: waiting for a member".to_owned(),
-        (false, of) => format!("Taking snapshot: {} of {}", format::bytes(now), format::bytes(of.max(now))),
+        (false, total) => {
+            format!("Taking snapshot: {} of {}", format::bytes(received), format::bytes(total.max(received)))
+        }
     }
 }
 
-fn place(vault: &Vault) -> String {
-    match &vault.place {
-        VaultPlace::Local { directory } => format!("{}: {directory}", vault.name),
-        VaultPlace::S3 { bucket, .. } => format!("{}: bucket {bucket}", vault.name),
+fn storage_location(vault: &Vault) -> String {
+    match &vault.location {
+        VaultLocation::Local { directory } => format!("{}: {directory}", vault.name),
+        VaultLocation::S3 { bucket, .. } => format!("{}: bucket {bucket}", vault.name),
     }
 }
 
@@ -32,7 +34,7 @@ fn facts(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<(&'static str, Cell)
         Some(id) => Cell::Link { href: routes::cluster(id), text: snapshot.cluster_name.clone() },
         None => Cell::text_or_dash(snapshot.cluster_name.clone()),
     };
-    let vault = vault.map_or(Cell::Empty, |vault| Cell::Text(place(vault)));
+    let vault = vault.map_or(Cell::Empty, |vault| Cell::Text(storage_location(vault)));
     let encrypted = match (snapshot.encrypted, snapshot.locked) {
         (false, _) => "no: contains all secrets of the cluster",
         (true, false) => "yes, with age",
@@ -44,7 +46,7 @@ fn facts(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<(&'static str, Cell)
         ("Origin", origin_cell(snapshot)),
         ("Source member", Cell::text_or_dash(snapshot.member.clone())),
         ("Revision", snapshot.revision.map_or(Cell::Empty, |revision| Cell::count(revision.0))),
-        ("etcd", snapshot.etcd().map_or(Cell::Empty, Cell::Text)),
+        ("etcd", snapshot.version_label().map_or(Cell::Empty, Cell::Text)),
         (
             "Cluster ID",
             if snapshot.etcd_cluster.is_empty() { Cell::Empty } else { Cell::Id(snapshot.etcd_cluster.clone()) },
@@ -58,13 +60,13 @@ fn facts(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<(&'static str, Cell)
 }
 
 /// What it is.
-pub(super) fn about(snapshot: &Snapshot, vault: Option<&Vault>) -> AnyView {
+pub(super) fn details(snapshot: &Snapshot, vault: Option<&Vault>) -> AnyView {
     fact_list(facts(snapshot, vault))
 }
 
 /// Whether etcd's own digest was right.
-fn seal_words(snapshot: &Snapshot) -> &'static str {
-    match snapshot.sealed_by_etcd {
+fn etcd_checksum_status(snapshot: &Snapshot) -> &'static str {
+    match snapshot.etcd_checksum_valid {
         Some(true) => "valid",
         Some(false) => "invalid: the file differs from what etcd sent",
         None if snapshot.is_good() => "none (copied database files have no checksum)",
@@ -80,12 +82,12 @@ fn caveats(snapshot: &Snapshot) -> impl Iterator<Item = String> {
 }
 
 /// How it is known to be whole, and what is in it.
-pub(super) fn proof(snapshot: &Snapshot) -> AnyView {
+pub(super) fn verification(snapshot: &Snapshot) -> AnyView {
     let id = |text: &str| if text.is_empty() { Cell::Empty } else { Cell::Id(text.to_owned()) };
     let content = snapshot.content.as_ref();
     let facts = vec![
         ("SHA-256", id(&snapshot.sha256)),
-        ("etcd checksum", Cell::Text(seal_words(snapshot).into())),
+        ("etcd checksum", Cell::Text(etcd_checksum_status(snapshot).into())),
         ("Live keys", content.map_or(Cell::Muted("not verified yet".into()), |c| Cell::count(c.keys.0))),
         ("Key checksum", content.map_or(Cell::Empty, |c| id(&c.digest))),
     ];
@@ -113,29 +115,29 @@ pub(super) fn proof(snapshot: &Snapshot) -> AnyView {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::{snapshots::SnapshotState, wide::Wide};
+    use quorate_domain::{json_u64::JsonU64, snapshots::SnapshotState};
 
     #[test]
-    fn one_on_its_way_says_how_far_it_is() {
+    fn progress_text_shows_transferred_bytes() {
         let mut snapshot = sample::snapshot();
-        (snapshot.bytes, snapshot.expected) = (Wide(1 << 20), Wide(4 << 20));
-        assert_eq!(progress_words(&snapshot), "Taking snapshot: 1 MiB of 4 MiB");
-        (snapshot.origin, snapshot.expected) = (Origin::Upload, Wide(0));
-        assert_eq!(progress_words(&snapshot), "Uploading: 1 MiB");
+        (snapshot.bytes, snapshot.expected) = (JsonU64(1 << 20), JsonU64(4 << 20));
+        assert_eq!(progress_text(&snapshot), "Taking snapshot: 1 MiB of 4 MiB");
+        (snapshot.origin, snapshot.expected) = (SnapshotOrigin::Upload, JsonU64(0));
+        assert_eq!(progress_text(&snapshot), "Uploading: 1 MiB");
     }
 
     #[test]
-    fn a_copied_database_has_no_digest_of_etcds_and_says_so() {
+    fn copied_database_is_reported_without_an_etcd_checksum() {
         let mut snapshot = sample::snapshot();
-        assert_eq!(seal_words(&snapshot), "valid");
-        snapshot.sealed_by_etcd = None;
-        assert!(seal_words(&snapshot).starts_with("none"));
+        assert_eq!(etcd_checksum_status(&snapshot), "valid");
+        snapshot.etcd_checksum_valid = None;
+        assert!(etcd_checksum_status(&snapshot).starts_with("none"));
         snapshot.state = SnapshotState::Taking;
-        assert_eq!(seal_words(&snapshot), "not known yet");
+        assert_eq!(etcd_checksum_status(&snapshot), "not known yet");
     }
 
     #[test]
-    fn a_snapshot_of_nobodys_has_no_link() {
+    fn snapshot_without_a_cluster_has_no_cluster_link() {
         let mut snapshot = sample::snapshot();
         assert!(matches!(facts(&snapshot, None)[0].1, Cell::Link { .. }));
         (snapshot.cluster, snapshot.cluster_name) = (None, String::new());

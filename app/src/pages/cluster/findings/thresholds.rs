@@ -2,9 +2,9 @@
 
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         field::Field,
-        form::{form, yes_or_cancel},
+        form::{dialog_buttons, form},
         task::Task,
         toast::Toasts,
     },
@@ -51,15 +51,15 @@ pub(super) fn editor(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyVie
         }
         task.run(move || async move {
             rpc::findings::set_thresholds(id.get_value(), values).await?;
-            toasts.say("Thresholds saved");
+            toasts.show("Thresholds saved");
             let _ = open.try_set(false);
             Ok(())
         });
     });
     let reset = Callback::new(move |()| fill(Thresholds::default()));
     let buttons = view! {
-        {yes_or_cancel("Save", task, open)}
-        <Button label="Use defaults" look=Look::Bare on_press=reset/>
+        {dialog_buttons("Save", task, open)}
+        <Button label="Use defaults" variant=ButtonVariant::Bare on_press=reset/>
     };
     form(task, submit, view! { <div class="thresholds">{fields}</div> }.boxed(), buttons.into_any())
 }

@@ -4,7 +4,7 @@ use super::{has_alarm, start_button};
 use crate::{
     components::{
         badge::{Tone, badge},
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         problem::ProblemBox,
         table::{Cell, Column, DataTable, Row},
         task::Task,
@@ -37,8 +37,12 @@ pub(super) fn panel(view: ClusterSignal) -> AnyView {
             || report.with(|report| report.as_ref().is_some_and(|r| r.verdict == ConsistencyVerdict::Diverged))
     });
     let repair = move || {
-        let button =
-            start_button(&id.get_value(), OperationKind::RepairCorruption, Look::Primary, "Repair corruption…");
+        let button = start_button(
+            &id.get_value(),
+            OperationKind::RepairCorruption,
+            ButtonVariant::Primary,
+            "Repair corruption…",
+        );
         view! { <div class="form-actions">{button}</div> }.boxed()
     };
     view! {

@@ -23,7 +23,7 @@ use quorate_domain::{
 const COLUMNS: [Column; 4] =
     [Column::text("Prefix"), Column::number("Keys"), Column::number("Size"), Column::number("Writes")];
 /// A scan reads every value, so a larger database is scanned only on request.
-const AUTOMATIC_BYTES: u64 = 64 << 20;
+const MAX_AUTO_SCAN_BYTES: u64 = 64 << 20;
 
 pub(super) fn panel(view: &ClusterSignal) -> AnyView {
     let (id, automatic) = view.with_untracked(|v| (StoredValue::new(v.id.clone()), scans_automatically(v)));
@@ -47,7 +47,7 @@ pub(super) fn panel(view: &ClusterSignal) -> AnyView {
         view! { <div><h3 class="panel-part">{caption}</h3><DataTable caption=caption columns=&COLUMNS rows=rows/></div> }
             .boxed()
     };
-    let any = memo(move || usage.with(|usage| usage.as_ref().is_some_and(|usage| usage.keys.0 > 0)));
+    let has_keys = memo(move || usage.with(|usage| usage.as_ref().is_some_and(|usage| usage.keys.0 > 0)));
     let tables = move || {
         view! {
             <div class="columns">
@@ -65,7 +65,7 @@ pub(super) fn panel(view: &ClusterSignal) -> AnyView {
             </div>
             <ProblemBox problem=task.problem/>
             <p class="muted" role="status">{move || usage.with(|usage| summary(usage.as_ref()))}</p>
-            {move || any.get().then(&tables)}
+            {move || has_keys.get().then(&tables)}
         </section>
     }
     .boxed()
@@ -73,16 +73,16 @@ pub(super) fn panel(view: &ClusterSignal) -> AnyView {
 
 fn scans_automatically(view: &ClusterView) -> bool {
     let status = view.leader_member().and_then(|leader| leader.status.as_ref());
-    status.is_some_and(|status| status.db_size_in_use.0 <= AUTOMATIC_BYTES) && !has_alarm(view, CORRUPT)
+    status.is_some_and(|status| status.db_size_in_use.0 <= MAX_AUTO_SCAN_BYTES) && !has_alarm(view, CORRUPT)
 }
 
 fn summary(usage: Option<&KeyUsage>) -> String {
     let Some(usage) = usage else {
         return "A scan reads all keys and values from one member, for up to 30 seconds.".into();
     };
-    let read = format!("{}, {}", format::counted(usage.keys.0, "key"), format::bytes(usage.bytes.0));
+    let scanned = format!("{}, {}", format::plural_grouped(usage.keys.0, "key"), format::bytes(usage.bytes.0));
     let extent = if usage.complete { "Scanned" } else { "Incomplete: the scan timed out after" };
-    format!("{extent} {read}. Sizes exclude history. Writes are counted since each key was created.")
+    format!("{extent} {scanned}. Sizes exclude history. Writes are counted since each key was created.")
 }
 
 fn row(id: &ClusterId, usage: &PrefixUsage) -> Row {

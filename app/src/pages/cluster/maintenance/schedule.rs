@@ -1,15 +1,15 @@
 //! The defragmentation schedule and its form.
 
-use super::{super::security::Fetched, number};
+use super::{super::security::Fetched, parse_number};
 use crate::{
     components::{
         button::Button,
+        confirm::ConfirmDialog,
         dialog::Dialog,
         facts::fact_list,
         field::Field,
-        form::{form, yes_or_cancel},
+        form::{dialog_buttons, form},
         problem::ProblemBox,
-        sure::Sure,
         table::Cell,
         task::Task,
         toast::Toasts,
@@ -23,23 +23,24 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     defrag_schedule::{DefragSchedule, DefragSettings},
-    wide::Wide,
+    json_u64::JsonU64,
 };
 
-type Stored = Fetched<Option<DefragSchedule>>;
+type FetchedSchedule = Fetched<Option<DefragSchedule>>;
 
 pub(super) fn panel(view: &ClusterSignal, operator: bool) -> AnyView {
-    let stored: Stored = Fetched::new(&view.with_untracked(|v| v.id.clone()), rpc::maintenance::get_defrag_schedule);
+    let stored: FetchedSchedule =
+        Fetched::new(&view.with_untracked(|v| v.id.clone()), rpc::maintenance::get_defrag_schedule);
     let exists = memo(move || stored.value.with(|value| value.as_ref().map(Option::is_some)));
     let (editing, deleting, task) = (RwSignal::new(false), RwSignal::new(false), Task::new());
-    let opens = move |label: &'static str, dialog: RwSignal<bool>| {
+    let dialog_button = move |label: &'static str, dialog: RwSignal<bool>| {
         view! { <Button label=label on_press=Callback::new(move |()| dialog.set(true))/> }.boxed()
     };
     let buttons = move || {
         Some(if exists.get().filter(|_| operator)? {
-            view! { {opens("Edit…", editing)}{opens("Delete…", deleting)} }.into_any()
+            view! { {dialog_button("Edit…", editing)}{dialog_button("Delete…", deleting)} }.into_any()
         } else {
-            opens("Add schedule…", editing)
+            dialog_button("Add schedule…", editing)
         })
     };
     let delete = Callback::new(move |()| {
@@ -50,9 +51,9 @@ pub(super) fn panel(view: &ClusterSignal, operator: bool) -> AnyView {
         });
     });
     let view = view.clone();
-    let small = memo(move || view.with(|v| v.tolerance.voters < 3));
+    let too_few_voters = memo(move || view.with(|v| v.tolerance.voters < 3));
     let warning = move || {
-        (small.get() && exists.get() == Some(true)).then(|| {
+        (too_few_voters.get() && exists.get() == Some(true)).then(|| {
             view! { <p class="muted">"Runs are skipped: with fewer than three voters, defragmentation is an outage."</p> }
                 .boxed()
         })
@@ -67,9 +68,9 @@ pub(super) fn panel(view: &ClusterSignal, operator: bool) -> AnyView {
             {move || stored.value.get().map(facts)}
             {move || warning()}
             <Dialog open=editing title="Defragmentation schedule">{settings_form(stored, editing)}</Dialog>
-            <Sure open=deleting title="Delete the defragmentation schedule?" yes="Delete" task=task on_yes=delete>
+            <ConfirmDialog open=deleting title="Delete the defragmentation schedule?" confirm_label="Delete" task=task on_confirm=delete>
                 <p>"A defragmentation that is already running continues."</p>
-            </Sure>
+            </ConfirmDialog>
         </section>
     }
     .boxed()
@@ -82,7 +83,7 @@ fn facts(schedule: Option<DefragSchedule>) -> AnyView {
     };
     let threshold = format!("{}% and {} not in use", settings.min_percent, format::bytes(settings.min_bytes.0));
     let mut facts = vec![
-        ("Schedule", Cell::Text(format!("{} ({})", cron::words(&settings.cron), settings.time_zone))),
+        ("Schedule", Cell::Text(format!("{} ({})", cron::describe(&settings.cron), settings.time_zone))),
         ("Threshold", Cell::Text(threshold)),
         ("Next run", next_at.map_or(Cell::Empty, Cell::Until)),
     ];
@@ -96,7 +97,7 @@ fn facts(schedule: Option<DefragSchedule>) -> AnyView {
     fact_list(facts)
 }
 
-fn settings_form(stored: Stored, open: RwSignal<bool>) -> AnyView {
+fn settings_form(stored: FetchedSchedule, open: RwSignal<bool>) -> AnyView {
     let current = stored.value.get_untracked().flatten().map(|schedule| schedule.settings).unwrap_or_default();
     let texts =
         [current.cron, current.time_zone, current.min_percent.to_string(), (current.min_bytes.0 >> 20).to_string()];
@@ -107,21 +108,21 @@ fn settings_form(stored: Stored, open: RwSignal<bool>) -> AnyView {
             let settings = DefragSettings {
                 cron: cron.get_untracked(),
                 time_zone: zone.get_untracked(),
-                min_percent: number(percent, "min_percent")?,
-                min_bytes: Wide(u64::from(number(mebibytes, "min_bytes")?) << 20),
+                min_percent: parse_number(percent, "min_percent")?,
+                min_bytes: JsonU64(u64::from(parse_number(mebibytes, "min_bytes")?) << 20),
             };
             let saved = rpc::maintenance::set_defrag_schedule(stored.cluster.get_value(), settings).await?;
             let _ = (stored.value.try_set(Some(Some(saved))), open.try_set(false));
-            toasts.say("Schedule saved");
+            toasts.show("Schedule saved");
             Ok(())
         });
     });
     let fields = view! {
         <p>"A member serves no requests while it is defragmented, so choose a quiet time. It must reach both thresholds."</p>
-        <Field label="Cron expression" name="defrag_cron" mono=true value=cron error=task.field("cron") hint="0 3 * * * is every day at 03:00."/>
-        <Field label="Time zone" name="defrag_zone" value=zone error=task.field("time_zone") hint="Such as Europe/Berlin or UTC"/>
-        <Field label="Minimum fragmentation (%)" name="defrag_percent" value=percent error=task.field("min_percent")/>
-        <Field label="Minimum space not in use (MiB)" name="defrag_bytes" value=mebibytes error=task.field("min_bytes")/>
+        <Field label="Cron expression" name="defrag_cron" mono=true value=cron error=task.field_error("cron") hint="0 3 * * * is every day at 03:00."/>
+        <Field label="Time zone" name="defrag_zone" value=zone error=task.field_error("time_zone") hint="Such as Europe/Berlin or UTC"/>
+        <Field label="Minimum fragmentation (%)" name="defrag_percent" value=percent error=task.field_error("min_percent")/>
+        <Field label="Minimum space not in use (MiB)" name="defrag_bytes" value=mebibytes error=task.field_error("min_bytes")/>
     };
-    form(task, submit, fields.into_any(), yes_or_cancel("Save", task, open))
+    form(task, submit, fields.into_any(), dialog_buttons("Save", task, open))
 }

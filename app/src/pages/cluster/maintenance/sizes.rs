@@ -1,13 +1,13 @@
 //! Each member's database size against the quota, and the operations that free space.
 
-use super::{has_alarm, number, start_button};
+use super::{has_alarm, parse_number, start_button};
 use crate::{
     components::{
         badge::Tone,
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         dialog::Dialog,
         field::Field,
-        form::{form, yes_or_cancel},
+        form::{dialog_buttons, form},
         icon::Icon,
         table::{Cell, Column, DataTable, Row, RowAction},
         task::Task,
@@ -37,7 +37,7 @@ const COLUMNS: [Column; 7] = [
 
 pub(super) fn panel(view: ClusterSignal, operator: bool) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
-    let full = {
+    let out_of_space = {
         let view = view.clone();
         memo(move || view.with(|v| has_alarm(v, NOSPACE)))
     };
@@ -55,10 +55,10 @@ pub(super) fn panel(view: ClusterSignal, operator: bool) -> AnyView {
                 <h2>"Database size"</h2>
                 <div class="page-actions">
                     {compact}
-                    {start_button(&id.get_value(), OperationKind::Defragment, Look::Plain, "Defragment all…")}
+                    {start_button(&id.get_value(), OperationKind::Defragment, ButtonVariant::Plain, "Defragment all…")}
                 </div>
             </div>
-            <div role="status">{move || full.get().then(|| no_space(&id.get_value()))}</div>
+            <div role="status">{move || out_of_space.get().then(|| no_space_note(&id.get_value()))}</div>
             <DataTable caption="Database size" columns=&COLUMNS rows=rows on_action=defragment/>
             <p class="muted">"The quota limits the file size. Compaction frees old revisions inside the file, and \
              defragmentation then shrinks the file."</p>
@@ -68,7 +68,7 @@ pub(super) fn panel(view: ClusterSignal, operator: bool) -> AnyView {
     .boxed()
 }
 
-fn no_space(id: &ClusterId) -> AnyView {
+fn no_space_note(id: &ClusterId) -> AnyView {
     view! {
         <div class="note tone-bad">
             {Icon::Bad.view()}
@@ -76,8 +76,8 @@ fn no_space(id: &ClusterId) -> AnyView {
                 <p class="note-title">"NOSPACE alarm: the cluster accepts only reads and deletes"</p>
                 <p>"Reclaiming space compacts the history, defragments each member and disarms the alarm."</p>
                 <div class="form-actions">
-                    {start_button(id, OperationKind::ReclaimSpace, Look::Primary, "Reclaim space…")}
-                    {start_button(id, OperationKind::EditSettings, Look::Plain, "Raise quota…")}
+                    {start_button(id, OperationKind::ReclaimSpace, ButtonVariant::Primary, "Reclaim space…")}
+                    {start_button(id, OperationKind::EditSettings, ButtonVariant::Plain, "Raise quota…")}
                 </div>
             </div>
         </div>
@@ -89,14 +89,14 @@ fn row(view: &ClusterView, member: &MemberView, operator: bool) -> Row {
     let name = member.name.clone();
     let name = if view.leader == Some(member.id) { Cell::Leader(name) } else { Cell::Text(name) };
     let (tone, text) = match [CORRUPT, NOSPACE].into_iter().find(|alarm| member.has_alarm(alarm)) {
-        _ if member.silent() => (Tone::Bad, "Unreachable"),
+        _ if member.poll_failed() => (Tone::Bad, "Unreachable"),
         Some(alarm) => (Tone::Bad, alarm),
-        None if member.healthy() => (Tone::Ok, "No alarms"),
+        None if member.is_healthy() => (Tone::Ok, "No alarms"),
         None => (Tone::Quiet, "Unknown"),
     };
     let mut cells = vec![name, Cell::Badge { tone, text: text.into() }];
     // The last status of an unreachable member would look current.
-    if let Some(status) = member.status.as_ref().filter(|_| !member.silent()) {
+    if let Some(status) = member.status.as_ref().filter(|_| !member.poll_failed()) {
         let (size, in_use) = (status.db_size.0, status.db_size_in_use.0);
         let bytes = |value| Cell::Number { value, text: format::bytes(value) };
         let percent = fragmentation(size, in_use);
@@ -111,7 +111,7 @@ fn row(view: &ClusterView, member: &MemberView, operator: bool) -> Row {
         cells.extend([against_quota, bytes(in_use), bytes(size.saturating_sub(in_use)), share]);
     }
     cells.resize(COLUMNS.len() - 1, Cell::Empty);
-    let possible = operator && member.healthy() && member.role != MemberRole::Learner;
+    let possible = operator && member.is_healthy() && member.role != MemberRole::Learner;
     let action = possible.then_some(RowAction { id: "defragment", label: "Defragment…" });
     cells.push(Cell::Actions(action.into_iter().collect()));
     Row { key: member.id.to_string(), cells }
@@ -119,13 +119,13 @@ fn row(view: &ClusterView, member: &MemberView, operator: bool) -> Row {
 
 fn compact_form(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView {
     let (keep, task, navigator) = (RwSignal::new(DEFAULT_KEEP_REVISIONS.to_string()), Task::new(), Navigator::get());
-    let submit = Callback::new(move |()| match number(keep, "keep") {
+    let submit = Callback::new(move |()| match parse_number(keep, "keep") {
         Ok(keep) => navigator.go(format!("/clusters/{}/change/compact/{keep}", id.get_value())),
         Err(error) => task.problem.set(Some(error.0)),
     });
     let fields = view! {
         <p>"Compaction permanently deletes old revisions of all keys. Current values are kept."</p>
-        <Field label="Revisions to keep" name="keep" value=keep error=task.field("keep") hint="Watchers that lag by more revisions are canceled."/>
+        <Field label="Revisions to keep" name="keep" value=keep error=task.field_error("keep") hint="Watchers that lag by more revisions are canceled."/>
     };
-    form(task, submit, fields.into_any(), yes_or_cancel("Review the plan", task, open))
+    form(task, submit, fields.into_any(), dialog_buttons("Review the plan", task, open))
 }

@@ -8,11 +8,11 @@ use super::{
 use crate::{
     clock::Clock,
     components::{
-        button::{Button, Look, link_button},
+        button::{Button, ButtonVariant, link_button},
         dialog::Dialog,
         facts::fact_list,
         field::{CheckBox, Field, TextArea},
-        form::{form, yes_or_cancel},
+        form::{dialog_buttons, form},
         problem::ProblemBox,
         table::{Cell, Column, DataTable, Row, RowAction},
         task::Task,
@@ -36,13 +36,13 @@ const COLUMNS: [Column; 5] = [
     Column::text("Member"),
     Column::text("Status"),
     Column::text("Expiry"),
-    Column::plain("Valid for"),
+    Column::unsorted("Valid for"),
     Column::actions(),
 ];
 const KEY_HINT: &str = "Unencrypted PEM, RSA or ECDSA. The console stores it encrypted and never shows it.";
 
 /// `changed` runs after a CA was imported.
-pub(super) fn panel(view: ClusterSignal, pki: Fetched<ClusterPki>, changed: Callback<()>, admin: bool) -> AnyView {
+pub(super) fn panel(view: ClusterSignal, pki: Fetched<ClusterPki>, on_import: Callback<()>, admin: bool) -> AnyView {
     let tls = memo(move || view.with(|v| v.scheme == Scheme::Https));
     let (importing, uploading) = (RwSignal::new(false), RwSignal::new(false));
     let rotate = kinds::path(&pki.cluster.get_value(), OperationKind::RotateCa, None);
@@ -50,7 +50,7 @@ pub(super) fn panel(view: ClusterSignal, pki: Fetched<ClusterPki>, changed: Call
         view! {
             <Button label="Import CA…" on_press=Callback::new(move |()| importing.set(true))/>
             <Button label="Upload member certificate…" on_press=Callback::new(move |()| uploading.set(true))/>
-            {move || tls.get().then(|| link_button(Look::Plain, rotate.clone(), "Rotate CA…"))}
+            {move || tls.get().then(|| link_button(ButtonVariant::Plain, rotate.clone(), "Rotate CA…"))}
         }
         .boxed()
     });
@@ -64,9 +64,9 @@ pub(super) fn panel(view: ClusterSignal, pki: Fetched<ClusterPki>, changed: Call
             <ProblemBox problem=pki.task.problem/>
             {move || summary()}
             {admin.then(|| renewal_switch(pki))}
-            {supplied(pki, admin)}
+            {uploaded_certificates(pki, admin)}
         </section>
-        <Dialog open=importing title="Import a CA">{import_form(pki, importing, changed)}</Dialog>
+        <Dialog open=importing title="Import a CA">{import_form(pki, importing, on_import)}</Dialog>
         <Dialog open=uploading title="Upload a member certificate">{upload_form(pki, uploading)}</Dialog>
     }
     .boxed()
@@ -101,15 +101,16 @@ fn summary(pki: &ClusterPki, tls: bool) -> AnyView {
 fn renewal_switch(pki: Fetched<ClusterPki>) -> AnyView {
     let task = Task::new();
     let state = memo(move || pki.value.with(|p| p.as_ref().filter(|p| p.current.is_some()).map(|p| p.auto_renew)));
-    let (shown, on) = (memo(move || state.get().is_some()), move || state.get() == Some(true));
+    let (shown, is_enabled) = (memo(move || state.get().is_some()), move || state.get() == Some(true));
     let switch = Callback::new(move |()| {
-        let wanted = state.get_untracked() != Some(true);
+        let enable = state.get_untracked() != Some(true);
         task.run(move || async move {
-            let _ = pki.value.try_set(Some(rpc::security::set_auto_renew(pki.cluster.get_value(), wanted).await?));
+            let _ = pki.value.try_set(Some(rpc::security::set_auto_renew(pki.cluster.get_value(), enable).await?));
             Ok(())
         });
     });
-    let label = Signal::derive(move || format!("{} automatic renewal", if on() { "Disable" } else { "Enable" }));
+    let label =
+        Signal::derive(move || format!("{} automatic renewal", if is_enabled() { "Disable" } else { "Enable" }));
     let button =
         move || view! { <div class="form-actions"><Button label=label busy=task.busy on_press=switch/></div> }.boxed();
     view! {
@@ -119,12 +120,12 @@ fn renewal_switch(pki: Fetched<ClusterPki>) -> AnyView {
     .boxed()
 }
 
-fn supplied(pki: Fetched<ClusterPki>, admin: bool) -> AnyView {
+fn uploaded_certificates(pki: Fetched<ClusterPki>, admin: bool) -> AnyView {
     let (clock, deleting) = (Clock::get(), RwSignal::new(None));
     let rows =
         memo(move || pki.value.with(|p| p.as_ref().map(|p| supplied_rows(p, clock.now(), admin)).unwrap_or_default()));
-    let any = memo(move || rows.with(|rows| !rows.is_empty()));
-    let ask = Callback::new(move |(member, _): (String, &'static str)| deleting.set(Some(member)));
+    let has_rows = memo(move || rows.with(|rows| !rows.is_empty()));
+    let on_delete = Callback::new(move |(member, _): (String, &'static str)| deleting.set(Some(member)));
     let delete = move |member: String| async move {
         let _ =
             pki.value.try_set(Some(rpc::security::delete_supplied_certificate(pki.cluster.get_value(), member).await?));
@@ -133,13 +134,13 @@ fn supplied(pki: Fetched<ClusterPki>, admin: bool) -> AnyView {
     let table = move || {
         view! {
             <h3 class="panel-part">"Uploaded member certificates"</h3>
-            <DataTable caption="Uploaded member certificates" columns=&COLUMNS rows=rows on_action=ask/>
+            <DataTable caption="Uploaded member certificates" columns=&COLUMNS rows=rows on_action=on_delete/>
         }
         .boxed()
     };
     view! {
         {confirm_deletion(deleting, "the certificate of", "The console forgets it and its key. The files on the member's host stay.", delete)}
-        {move || any.get().then(&table)}
+        {move || has_rows.get().then(&table)}
     }
     .boxed()
 }
@@ -158,7 +159,7 @@ fn supplied_rows(pki: &ClusterPki, now: Timestamp, admin: bool) -> Vec<Row> {
     pki.supplied.iter().map(row).collect()
 }
 
-fn import_form(pki: Fetched<ClusterPki>, open: RwSignal<bool>, changed: Callback<()>) -> AnyView {
+fn import_form(pki: Fetched<ClusterPki>, open: RwSignal<bool>, on_import: Callback<()>) -> AnyView {
     let (certificate, key, rotation) =
         (RwSignal::new(String::new()), RwSignal::new(String::new()), RwSignal::new(false));
     let (task, toasts) = (Task::new(), Toasts::get());
@@ -168,18 +169,18 @@ fn import_form(pki: Fetched<ClusterPki>, open: RwSignal<bool>, changed: Callback
             let stored =
                 rpc::security::import_cluster_ca(id, certificate.get_untracked(), key, rotation.get_untracked())
                     .await?;
-            let _ = (pki.value.try_set(Some(stored)), open.try_set(false), changed.try_run(()));
-            toasts.say("CA imported");
+            let _ = (pki.value.try_set(Some(stored)), open.try_set(false), on_import.try_run(()));
+            toasts.show("CA imported");
             Ok(())
         });
     });
     let fields = view! {
         <p>"The console signs member and client certificates with this CA. The import changes no host."</p>
-        <TextArea label="CA certificate" name="ca_certificate" value=certificate error=task.field("certificate") hint="PEM. For an intermediate CA, append its chain."/>
-        <TextArea label="Private key" name="ca_key" value=key error=task.field("key") hint=KEY_HINT/>
+        <TextArea label="CA certificate" name="ca_certificate" value=certificate error=task.field_error("certificate") hint="PEM. For an intermediate CA, append its chain."/>
+        <TextArea label="Private key" name="ca_key" value=key error=task.field_error("key") hint=KEY_HINT/>
         <CheckBox label="Use it for the next CA rotation" name="ca_rotation" value=rotation/>
     };
-    form(task, submit, fields.into_any(), yes_or_cancel("Import", task, open))
+    form(task, submit, fields.into_any(), dialog_buttons("Import", task, open))
 }
 
 fn upload_form(pki: Fetched<ClusterPki>, open: RwSignal<bool>) -> AnyView {
@@ -191,16 +192,16 @@ fn upload_form(pki: Fetched<ClusterPki>, open: RwSignal<bool>) -> AnyView {
             let member = member.get_untracked().trim().to_owned();
             let stored = rpc::security::supply_certificate(id, member, certificate.get_untracked(), key).await?;
             let _ = (pki.value.try_set(Some(stored)), open.try_set(false));
-            toasts.say("Certificate stored");
+            toasts.show("Certificate stored");
             Ok(())
         });
     });
     let fields = view! {
         <p>"Use this if the CA key stays elsewhere. The console installs the certificate when you add or replace the \
          member, or renew certificates."</p>
-        <Field label="Member name" name="certificate_member" value=member error=task.field("member") hint="An existing member, or the name of a member that you will add."/>
-        <TextArea label="Certificate" name="member_certificate" value=certificate error=task.field("certificate") hint="PEM, for server and client authentication. Append any intermediate CAs."/>
-        <TextArea label="Private key" name="member_key" value=key error=task.field("key") hint=KEY_HINT/>
+        <Field label="Member name" name="certificate_member" value=member error=task.field_error("member") hint="An existing member, or the name of a member that you will add."/>
+        <TextArea label="Certificate" name="member_certificate" value=certificate error=task.field_error("certificate") hint="PEM, for server and client authentication. Append any intermediate CAs."/>
+        <TextArea label="Private key" name="member_key" value=key error=task.field_error("key") hint=KEY_HINT/>
     };
-    form(task, submit, fields.into_any(), yes_or_cancel("Upload", task, open))
+    form(task, submit, fields.into_any(), dialog_buttons("Upload", task, open))
 }

@@ -5,7 +5,7 @@ use crate::{
     clock::Clock,
     components::{
         badge::Tone,
-        button::{Button, Look, link_button},
+        button::{Button, ButtonVariant, link_button},
         problem::ProblemBox,
         table::{Cell, Column, DataTable, Row},
     },
@@ -28,7 +28,7 @@ const COLUMNS: [Column; 6] = [
     Column::text("Expiry"),
     Column::text("Subject"),
     Column::text("Issuer"),
-    Column::plain("Valid for"),
+    Column::unsorted("Valid for"),
 ];
 
 pub(super) fn panel(view: ClusterSignal, served: Fetched<Vec<CertificateStatus>>, admin: bool) -> AnyView {
@@ -38,8 +38,8 @@ pub(super) fn panel(view: ClusterSignal, served: Fetched<Vec<CertificateStatus>>
     let actions = move || {
         let (clients, peers) = ports.get();
         view! {
-            {(admin && !clients).then(|| link(OperationKind::RenewCertificates, Look::Plain, "Renew certificates…"))}
-            {(admin && (clients || peers)).then(|| link(OperationKind::EnableTls, Look::Primary, "Enable TLS…"))}
+            {(admin && !clients).then(|| link(OperationKind::RenewCertificates, ButtonVariant::Plain, "Renew certificates…"))}
+            {(admin && (clients || peers)).then(|| link(OperationKind::EnableTls, ButtonVariant::Primary, "Enable TLS…"))}
         }
         .boxed()
     };
@@ -49,10 +49,12 @@ pub(super) fn panel(view: ClusterSignal, served: Fetched<Vec<CertificateStatus>>
         (true, false) => Some("The client ports do not use TLS. Traffic of clients is not encrypted."),
         (false, true) => Some("The peer ports do not use TLS. Traffic between members is not encrypted."),
     };
-    let rows = memo(move || served.value.with(|all| all.iter().flatten().enumerate().map(row).collect::<Vec<_>>()));
-    let any = memo(move || rows.with(|rows| !rows.is_empty()));
+    let rows = memo(move || {
+        served.value.with(|certificates| certificates.iter().flatten().enumerate().map(row).collect::<Vec<_>>())
+    });
+    let has_rows = memo(move || rows.with(|rows| !rows.is_empty()));
     let clock = Clock::get();
-    let warning = memo(move || served.value.with(|all| warning(all.as_deref()?, clock.now())));
+    let warning = memo(move || served.value.with(|certificates| warning(certificates.as_deref()?, clock.now())));
     view! {
         <section class="panel" aria-label="Certificates">
             <div class="panel-head">
@@ -66,7 +68,7 @@ pub(super) fn panel(view: ClusterSignal, served: Fetched<Vec<CertificateStatus>>
             {move || unencrypted().map(|text| note(Tone::Risk, text.to_owned()))}
             {move || warning.get().map(|(tone, text)| note(tone, text))}
             <p class="muted" role="status">{move || served.task.busy.get().then_some("Reading certificates from the members…")}</p>
-            {move || any.get().then(|| view! { <DataTable caption="Certificates" columns=&COLUMNS rows=rows/> }.boxed())}
+            {move || has_rows.get().then(|| view! { <DataTable caption="Certificates" columns=&COLUMNS rows=rows/> }.boxed())}
         </section>
     }
     .boxed()
@@ -84,9 +86,9 @@ fn note(tone: Tone, text: String) -> AnyView {
 }
 
 /// Names the certificate that ends first, if it has expired or expires within 30 days.
-fn warning(all: &[CertificateStatus], now: Timestamp) -> Option<(Tone, String)> {
+fn warning(certificates: &[CertificateStatus], now: Timestamp) -> Option<(Tone, String)> {
     let mut inspection = Inspection::default();
-    inspection.set_certificates(all);
+    inspection.set_certificates(certificates);
     let finding = expiring_certificates(&inspection, Thresholds::default().certificate_days, now)?;
     Some((if finding.severity == Severity::Critical { Tone::Bad } else { Tone::Risk }, finding.evidence))
 }

@@ -3,7 +3,7 @@
 use super::certificates::date;
 use crate::{
     components::{
-        button::{Button, Look},
+        button::{Button, ButtonVariant},
         copy::CopyBox,
         field::{Field, Select},
         form::form,
@@ -32,9 +32,9 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, admi
     let cluster = memo(move || view.with(|v| (v.scheme == Scheme::Https, endpoints(v))));
     let tls = memo(move || cluster.with(|(tls, _)| *tls));
     let has_ca = move || pki.with(|pki| pki.as_ref().is_some_and(|pki| pki.current.is_some() || pki.next.is_some()));
-    let issues = memo(move || admin && tls.get() && has_ca());
+    let can_issue = memo(move || admin && tls.get() && has_ca());
     // etcd's JSON gateway, which Patroni uses, refuses a certificate with a Common Name while authentication is enabled.
-    let user_in_certificate = memo(move || issues.get() && client.with(|client| client != PATRONI));
+    let user_in_certificate = memo(move || can_issue.get() && client.with(|client| client != PATRONI));
     let configuration = memo(move || {
         let (user, directory, (_, endpoints)) = (user.get(), directory.get(), cluster.get());
         let login = (!user.trim().is_empty() && !user_in_certificate.get()).then(|| (user.trim(), "PASSWORD"));
@@ -62,17 +62,17 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, admi
 
     let (task, issued) = (Task::new(), RwSignal::new(None));
     let submit = Callback::new(move |()| {
-        if !issues.get_untracked() {
+        if !can_issue.get_untracked() {
             return;
         }
         let user = Some(user.get_untracked().trim().to_owned());
         let user = user.filter(|user| user_in_certificate.get_untracked() && !user.is_empty());
-        let wanted = NewClientCertificate { name: name.get_untracked().trim().to_owned(), user };
+        let request = NewClientCertificate { name: name.get_untracked().trim().to_owned(), user };
         task.run(move || {
-            let wanted = wanted.clone();
+            let request = request.clone();
             async move {
-                let certificate = rpc::security::issue_client_certificate(id.get_value(), wanted.clone()).await?;
-                let _ = issued.try_set(Some((wanted, certificate)));
+                let certificate = rpc::security::issue_client_certificate(id.get_value(), request.clone()).await?;
+                let _ = issued.try_set(Some((request, certificate)));
                 Ok(())
             }
         });
@@ -83,44 +83,45 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, admi
         view! { <Field label="Certificate directory" name="connect_directory" mono=true value=directory hint="On the client's host."/> }.boxed()
     };
     let name_field = move || {
-        view! { <Field label="Certificate name" name="connect_name" value=name error=task.field("name") hint="Identifies the client in the audit log."/> }.boxed()
+        view! { <Field label="Certificate name" name="connect_name" value=name error=task.field_error("name") hint="Identifies the client in the audit log."/> }.boxed()
     };
     let fields = view! {
         <div class="form-grid">
             <Select label="Client" name="connect_client" value=client options=options/>
-            <Field label="etcd user" name="connect_user" value=user error=task.field("user") hint="Required if authentication is enabled."/>
+            <Field label="etcd user" name="connect_user" value=user error=task.field_error("user") hint="Required if authentication is enabled."/>
             {move || tls.get().then(&directory_field)}
-            {move || issues.get().then(&name_field)}
+            {move || can_issue.get().then(&name_field)}
         </div>
     };
-    let button =
-        move || view! { <Button label="Issue certificate" look=Look::Primary submit=true busy=task.busy/> }.boxed();
-    let buttons = view! { {move || issues.get().then(&button)} };
+    let button = move || {
+        view! { <Button label="Issue certificate" variant=ButtonVariant::Primary submit=true busy=task.busy/> }.boxed()
+    };
+    let buttons = view! { {move || can_issue.get().then(&button)} };
     view! {
         <section class="panel connect" aria-label="Connect">
             <h2>"Connect"</h2>
             {form(task, submit, fields.into_any(), buttons.into_any())}
-            <div role="status">{move || issued.get().map(|(wanted, certificate)| downloads(&wanted, &certificate))}</div>
+            <div role="status">{move || issued.get().map(|(request, certificate)| downloads(&request, &certificate))}</div>
             <p class="muted">{move || advice()}</p>
-            {move || view! { <CopyBox text=configuration.get() what="Configuration"/> }.boxed()}
+            {move || view! { <CopyBox text=configuration.get() label="Configuration"/> }.boxed()}
         </section>
     }
     .boxed()
 }
 
-fn downloads(wanted: &NewClientCertificate, issued: &ClientCertificate) -> AnyView {
+fn downloads(request: &NewClientCertificate, issued: &ClientCertificate) -> AnyView {
     let link = |(file, pem): (&'static str, &String)| {
         let href = format!("data:application/octet-stream,{}", routes::escape(pem));
         view! { <a class="button" href=href download=file>{format!("Download {file}")}</a> }.boxed()
     };
     let links = [(CA_FILE, &issued.ca), (CERTIFICATE_FILE, &issued.certificate), (KEY_FILE, &issued.key)].map(link);
     let identity =
-        wanted.user.as_ref().map_or("It has no Common Name".to_owned(), |user| format!("It authenticates as {user}"));
+        request.user.as_ref().map_or("It has no Common Name".to_owned(), |user| format!("It authenticates as {user}"));
     view! {
         <div class="note tone-ok">
             {Icon::Ok.view()}
             <div>
-                <p class="note-title">{format!("Certificate issued for {}", wanted.name)}</p>
+                <p class="note-title">{format!("Certificate issued for {}", request.name)}</p>
                 <p>{format!("{identity} and is valid until {}. Download the files now: the console does not keep the key.", date(issued.not_after))}</p>
                 <div class="form-actions">{Vec::from(links)}</div>
             </div>

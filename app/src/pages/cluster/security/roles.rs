@@ -6,10 +6,10 @@ use super::{
 };
 use crate::{
     components::{
-        button::{Button, Look},
-        dialog::{Dialog, open_while},
+        button::{Button, ButtonVariant},
+        dialog::{Dialog, open_while_some},
         field::{Field, Select},
-        form::{form, yes_or_cancel},
+        form::{dialog_buttons, form},
         keyed::keyed,
         table::{Cell, Column, DataTable, Row},
         task::Task,
@@ -26,16 +26,16 @@ use quorate_domain::{
     keys::Key,
 };
 
-const COLUMNS: [Column; 3] = [Column::text("Role"), Column::plain("Permissions"), Column::actions()];
+const COLUMNS: [Column; 3] = [Column::text("Role"), Column::unsorted("Permissions"), Column::actions()];
 
 pub(super) fn panel(auth: Fetched<EtcdAuth>) -> AnyView {
     // An empty name is a new role.
     let (editing, deleting) = (RwSignal::new(None::<String>), RwSignal::new(None));
-    let open = open_while(editing);
+    let open = open_while_some(editing);
     let rows =
         memo(move || auth.value.with(|auth| auth.iter().flat_map(|auth| &auth.roles).map(row).collect::<Vec<_>>()));
-    let any = memo(move || rows.with(|rows| !rows.is_empty()));
-    let act = Callback::new(
+    let has_rows = memo(move || rows.with(|rows| !rows.is_empty()));
+    let on_action = Callback::new(
         move |(name, action): (String, &'static str)| {
             if action == EDIT.id { editing.set(Some(name)) } else { deleting.set(Some(name)) }
         },
@@ -46,8 +46,8 @@ pub(super) fn panel(auth: Fetched<EtcdAuth>) -> AnyView {
         auth.reload.try_run(());
         Ok(())
     };
-    let table = move || match any.get() {
-        true => view! { <DataTable caption="etcd roles" columns=&COLUMNS rows=rows on_action=act/> }.boxed(),
+    let table = move || match has_rows.get() {
+        true => view! { <DataTable caption="etcd roles" columns=&COLUMNS rows=rows on_action=on_action/> }.boxed(),
         false => view! { <p class="muted">"No roles."</p> }.boxed(),
     };
     view! {
@@ -76,7 +76,7 @@ fn row(role: &EtcdRole) -> Row {
 
 /// One permission in the form.
 #[derive(Clone)]
-struct Draft {
+struct PermissionDraft {
     number: usize,
     /// All keys, or a range from etcdctl: only its access can be edited. An empty `prefix` therefore never grants all keys.
     fixed: Option<EtcdPermission>,
@@ -84,7 +84,7 @@ struct Draft {
     access: RwSignal<String>,
 }
 
-impl Draft {
+impl PermissionDraft {
     fn new(number: usize, permission: Option<&EtcdPermission>) -> Self {
         Self {
             number,
@@ -95,8 +95,8 @@ impl Draft {
     }
 
     fn permission(&self) -> Result<EtcdPermission, String> {
-        let chosen = self.access.get_untracked();
-        let access = EtcdAccess::ALL.into_iter().find(|access| access.as_str() == chosen).unwrap_or(EtcdAccess::Read);
+        let selected = self.access.get_untracked();
+        let access = EtcdAccess::ALL.into_iter().find(|access| access.as_str() == selected).unwrap_or(EtcdAccess::Read);
         match (self.fixed.clone(), self.prefix.get_untracked().parse::<Key>()) {
             (Some(fixed), _) => Ok(EtcdPermission { access, ..fixed }),
             (None, Ok(key)) if key.is_empty() => Err("Enter a prefix, or remove the permission".into()),
@@ -113,12 +113,12 @@ impl Draft {
         };
         let options: Vec<_> =
             EtcdAccess::ALL.map(|access| (access.as_str().to_owned(), access.as_str().to_owned())).into();
-        let remove = Callback::new(move |()| drafts.update(|all| all.retain(|draft| draft.number != number)));
+        let remove = Callback::new(move |()| drafts.update(|drafts| drafts.retain(|draft| draft.number != number)));
         view! {
             <div class="permission">
                 {keys}
                 <Select label="Access" name=format!("access_{number}") value=access options=options/>
-                <Button label="Remove" look=Look::Bare on_press=remove/>
+                <Button label="Remove" variant=ButtonVariant::Bare on_press=remove/>
             </div>
         }
         .boxed()
@@ -126,44 +126,48 @@ impl Draft {
 }
 
 fn role_form(auth: Fetched<EtcdAuth>, existing: String, open: RwSignal<bool>) -> AnyView {
-    let new = existing.is_empty();
-    let first: Vec<Draft> = match auth.value.get_untracked().unwrap_or_default().role(&existing) {
-        Some(role) => role.permissions.iter().enumerate().map(|(number, p)| Draft::new(number, Some(p))).collect(),
-        None => vec![Draft::new(0, None)],
+    let is_new = existing.is_empty();
+    let initial: Vec<PermissionDraft> = match auth.value.get_untracked().unwrap_or_default().role(&existing) {
+        Some(role) => {
+            role.permissions.iter().enumerate().map(|(number, p)| PermissionDraft::new(number, Some(p))).collect()
+        }
+        None => vec![PermissionDraft::new(0, None)],
     };
-    let (next, drafts, name) = (StoredValue::new(first.len()), RwSignal::new(first), RwSignal::new(existing));
+    let (next, drafts, name) = (StoredValue::new(initial.len()), RwSignal::new(initial), RwSignal::new(existing));
     let (task, toasts) = (Task::new(), Toasts::get());
     let add = move |permission: Option<EtcdPermission>| {
         Callback::new(move |()| {
-            let draft = Draft::new(next.get_value(), permission.as_ref());
+            let draft = PermissionDraft::new(next.get_value(), permission.as_ref());
             next.update_value(|next| *next += 1);
-            drafts.update(|all| all.push(draft));
+            drafts.update(|drafts| drafts.push(draft));
         })
     };
     let all_keys = EtcdPermission { key: Key::default(), range_end: None, access: EtcdAccess::Read };
     let submit = Callback::new(move |()| {
         task.run(move || async move {
-            let name = if new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
-            if new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.role(&name).is_some())) {
+            let name = if is_new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
+            if is_new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.role(&name).is_some()))
+            {
                 return Err(name_taken("role"));
             }
-            let permissions: Result<Vec<_>, _> = drafts.get_untracked().iter().map(Draft::permission).collect();
+            let permissions: Result<Vec<_>, _> =
+                drafts.get_untracked().iter().map(PermissionDraft::permission).collect();
             let permissions = permissions.map_err(|message| AppError(Problem::field("permissions", message)))?;
             rpc::security::put_etcd_role(auth.cluster.get_value(), name, permissions).await?;
             let _ = (open.try_set(false), auth.reload.try_run(()));
-            toasts.say("Role saved");
+            toasts.show("Role saved");
             Ok(())
         });
     });
-    let error = task.field("permissions");
+    let error = task.field_error("permissions");
     let fields = view! {
-        {new.then(|| view! { <Field label="Name" name="etcd_role" value=name error=task.field("name")/> }.boxed())}
-        {keyed(move || drafts.get(), |draft: &Draft| draft.number.to_string(), move |draft| draft.view(drafts))}
+        {is_new.then(|| view! { <Field label="Name" name="etcd_role" value=name error=task.field_error("name")/> }.boxed())}
+        {keyed(move || drafts.get(), |draft: &PermissionDraft| draft.number.to_string(), move |draft| draft.view(drafts))}
         <p class="field-error" aria-live="polite">{move || error.get()}</p>
         <div class="form-actions">
             <Button label="Add prefix" on_press=add(None)/>
             <Button label="Add all keys" on_press=add(Some(all_keys))/>
         </div>
     };
-    form(task, submit, fields.into_any(), yes_or_cancel("Save", task, open))
+    form(task, submit, fields.into_any(), dialog_buttons("Save", task, open))
 }

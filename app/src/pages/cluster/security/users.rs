@@ -4,10 +4,10 @@ use super::{Fetched, confirm_deletion, roles};
 use crate::{
     components::{
         badge::{Tone, badge},
-        button::{Button, Look, link_button},
-        dialog::{Dialog, open_while},
+        button::{Button, ButtonVariant, link_button},
+        dialog::{Dialog, open_while_some},
         field::{CheckBox, Field},
-        form::{form, yes_or_cancel},
+        form::{dialog_buttons, form},
         problem::ProblemBox,
         table::{Cell, Column, DataTable, Row, RowAction},
         task::Task,
@@ -34,7 +34,7 @@ pub(super) fn panels(id: &ClusterId) -> AnyView {
     let loaded = memo(move || enabled.get().is_some());
     let switch = move |enabled: bool| {
         let label = if enabled { "Disable authentication…" } else { "Enable authentication…" };
-        link_button(Look::Plain, routes::set_authentication(&auth.cluster.get_value(), !enabled), label)
+        link_button(ButtonVariant::Plain, routes::set_authentication(&auth.cluster.get_value(), !enabled), label)
     };
     let state = |enabled: bool| {
         let (tone, state, meaning) = if enabled {
@@ -73,10 +73,10 @@ pub(super) fn panels(id: &ClusterId) -> AnyView {
 fn users(auth: Fetched<EtcdAuth>) -> AnyView {
     // An empty name is a new user.
     let (editing, deleting) = (RwSignal::new(None::<String>), RwSignal::new(None));
-    let open = open_while(editing);
+    let open = open_while_some(editing);
     let rows = memo(move || auth.value.with(|auth| auth.as_ref().map(rows).unwrap_or_default()));
-    let any = memo(move || rows.with(|rows| !rows.is_empty()));
-    let act = Callback::new(
+    let has_rows = memo(move || rows.with(|rows| !rows.is_empty()));
+    let on_action = Callback::new(
         move |(name, action): (String, &'static str)| {
             if action == EDIT.id { editing.set(Some(name)) } else { deleting.set(Some(name)) }
         },
@@ -87,8 +87,8 @@ fn users(auth: Fetched<EtcdAuth>) -> AnyView {
         auth.reload.try_run(());
         Ok(())
     };
-    let table = move || match any.get() {
-        true => view! { <DataTable caption="etcd users" columns=&COLUMNS rows=rows on_action=act/> }.boxed(),
+    let table = move || match has_rows.get() {
+        true => view! { <DataTable caption="etcd users" columns=&COLUMNS rows=rows on_action=on_action/> }.boxed(),
         false => view! { <p class="muted">"No users."</p> }.boxed(),
     };
     view! {
@@ -105,23 +105,23 @@ fn users(auth: Fetched<EtcdAuth>) -> AnyView {
     .boxed()
 }
 
-pub(super) fn dialog_title(what: &str, name: String) -> String {
-    if name.is_empty() { format!("Add a {what}") } else { format!("Edit {what} {name}") }
+pub(super) fn dialog_title(kind: &str, name: String) -> String {
+    if name.is_empty() { format!("Add a {kind}") } else { format!("Edit {kind} {name}") }
 }
 
 /// The API replaces an object of the same name, which a form for a new one must not do.
-pub(super) fn name_taken(what: &str) -> AppError {
-    AppError(Problem::field("name", format!("A {what} with this name exists already")))
+pub(super) fn name_taken(kind: &str) -> AppError {
+    AppError(Problem::field("name", format!("A {kind} with this name exists already")))
 }
 
 fn rows(auth: &EtcdAuth) -> Vec<Row> {
     let row = |EtcdUser { name, roles }: &EtcdUser| {
-        let own = auth.console_user.as_ref() == Some(name);
+        let is_console_user = auth.console_user.as_ref() == Some(name);
         let actions = if auth.check_delete_user(name).is_ok() { vec![EDIT, DELETE] } else { vec![EDIT] };
-        let shown = if own { format!("{name} (console)") } else { name.clone() };
+        let label = if is_console_user { format!("{name} (console)") } else { name.clone() };
         Row {
             key: name.clone(),
-            cells: vec![Cell::Text(shown), Cell::text_or_dash(roles.join(", ")), Cell::Actions(actions)],
+            cells: vec![Cell::Text(label), Cell::text_or_dash(roles.join(", ")), Cell::Actions(actions)],
         }
     };
     auth.users.iter().map(row).collect()
@@ -129,16 +129,16 @@ fn rows(auth: &EtcdAuth) -> Vec<Row> {
 
 fn user_form(auth: Fetched<EtcdAuth>, existing: String, open: RwSignal<bool>) -> AnyView {
     let state = auth.value.get_untracked().unwrap_or_default();
-    let new = existing.is_empty();
+    let is_new = existing.is_empty();
     let granted = state.user(&existing).map(|user| user.roles.clone()).unwrap_or_default();
     let others = state.roles.iter().map(|role| role.name.as_str()).filter(|name| *name != ROOT);
     let choice = |role: &str| (role.to_owned(), RwSignal::new(granted.iter().any(|name| name == role)));
     let choices: Vec<(String, RwSignal<bool>)> = others.chain([ROOT]).map(choice).collect();
-    let boxes = choices.iter().enumerate().map(|(index, (role, chosen))| {
-        view! { <CheckBox label=role.clone() name=format!("etcd_role_{index}") value=*chosen/> }.boxed()
+    let checkboxes = choices.iter().enumerate().map(|(index, (role, checked))| {
+        view! { <CheckBox label=role.clone() name=format!("etcd_role_{index}") value=*checked/> }.boxed()
     });
-    let boxes = boxes.collect_view();
-    let hint = if new {
+    let checkboxes = checkboxes.collect_view();
+    let hint = if is_new {
         "Leave empty if the user authenticates only with a client certificate."
     } else if state.console_user.as_ref() == Some(&existing) {
         "Leave empty to keep it. The console stores a new password, but older snapshots still require the old one."
@@ -149,28 +149,29 @@ fn user_form(auth: Fetched<EtcdAuth>, existing: String, open: RwSignal<bool>) ->
     let (choices, task, toasts) = (StoredValue::new(choices), Task::new(), Toasts::get());
     let submit = Callback::new(move |()| {
         task.run(move || async move {
-            let name = if new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
-            if new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.user(&name).is_some())) {
+            let name = if is_new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
+            if is_new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.user(&name).is_some()))
+            {
                 return Err(name_taken("user"));
             }
             let password = Some(password.get_untracked()).filter(|text| !text.is_empty()).map(SecretInput::new);
-            let chosen = choices.get_value().into_iter().filter(|(_, chosen)| chosen.get_untracked());
-            let roles = chosen.map(|(role, _)| role).collect();
+            let checked = choices.get_value().into_iter().filter(|(_, checked)| checked.get_untracked());
+            let roles = checked.map(|(role, _)| role).collect();
             rpc::security::put_etcd_user(auth.cluster.get_value(), name, password, roles).await?;
             let _ = (open.try_set(false), auth.reload.try_run(()));
-            toasts.say("User saved");
+            toasts.show("User saved");
             Ok(())
         });
     });
-    let roles_error = task.field("roles");
+    let roles_error = task.field_error("roles");
     let fields = view! {
-        {new.then(|| view! { <Field label="Name" name="etcd_user" value=name error=task.field("name")/> }.boxed())}
-        <Field label="Password" name="etcd_password" kind="password" autocomplete="new-password" value=password error=task.field("password") hint=hint/>
+        {is_new.then(|| view! { <Field label="Name" name="etcd_user" value=name error=task.field_error("name")/> }.boxed())}
+        <Field label="Password" name="etcd_password" kind="password" autocomplete="new-password" value=password error=task.field_error("password") hint=hint/>
         <fieldset class="role-choices">
             <legend>"Roles"</legend>
-            {boxes}
+            {checkboxes}
             <p class="field-error" aria-live="polite">{move || roles_error.get()}</p>
         </fieldset>
     };
-    form(task, submit, fields.into_any(), yes_or_cancel("Save", task, open))
+    form(task, submit, fields.into_any(), dialog_buttons("Save", task, open))
 }

@@ -5,7 +5,7 @@
 use super::{syslog, webhook};
 use crate::{
     audit::Audit,
-    config::audit_sinks::{AuditSink, failure},
+    config::audit_sinks::{AuditSink, delivery_problem},
     error::{CoreError, chain},
     jobs::Jobs,
 };
@@ -17,14 +17,14 @@ use quorate_store::AuditCursor;
 use std::{sync::Arc, time::Duration};
 
 /// Rows of one batch.
-const BATCH: u32 = 200;
+const BATCH_SIZE: u32 = 200;
 /// How often it is looked whether there is a new row.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest and the longest pause after a failure.
-const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 
 /// A place with its client.
-enum Sender {
+enum SinkClient {
     Syslog,
     Webhook(reqwest::Client),
 }
@@ -34,21 +34,23 @@ impl Audit {
     pub(crate) fn start_shipping_jobs(&self, jobs: &Jobs) {
         for (index, sink) in self.config.audit_sinks.iter().enumerate() {
             let sender = match sink {
-                AuditSink::Syslog { .. } => Ok(Sender::Syslog),
-                AuditSink::Webhook { authorities, .. } => webhook::client(authorities.as_deref()).map(Sender::Webhook),
+                AuditSink::Syslog { .. } => Ok(SinkClient::Syslog),
+                AuditSink::Webhook { ca_pem: authorities, .. } => {
+                    webhook::client(authorities.as_deref()).map(SinkClient::Webhook)
+                }
             };
             let state = Arc::new((self.clone(), sink.clone(), sender));
-            jobs.every(&format!("audit_shipping_{index}"), LOOK, &state, |state| async move {
+            jobs.every(&format!("audit_shipping_{index}"), POLL_INTERVAL, &state, |state| async move {
                 let (audit, sink, sender) = &*state;
-                let mut pause = PAUSE.0;
+                let mut delay = BACKOFF.0;
                 while let Err(problem) = audit.ship(sink, sender).await {
                     tracing::warn!(
                         target = sink.target(),
                         problem = problem.title,
                         "cannot forward audit records; retrying"
                     );
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(PAUSE.1);
+                    tokio::time::sleep(delay).await;
+                    delay = (delay * 2).min(BACKOFF.1);
                 }
                 Ok(())
             });
@@ -56,41 +58,41 @@ impl Audit {
     }
 
     /// Sends all that waits.
-    async fn ship(&self, sink: &AuditSink, sender: &Result<Sender, Problem>) -> Result<(), Problem> {
-        let mut cursor = self.cursor_of(sink).await?;
+    async fn ship(&self, sink: &AuditSink, sender: &Result<SinkClient, Problem>) -> Result<(), Problem> {
+        let mut cursor = self.load_cursor(sink).await?;
         loop {
             let window = (cursor.shipped, i64::MAX);
-            let rows = self.store.audit_after(&AuditFilter::default(), None, window, BATCH).await;
-            let rows = rows.map_err(|error| unreadable(&error.into()))?;
+            let rows = self.store.audit_after(&AuditFilter::default(), None, window, BATCH_SIZE).await;
+            let rows = rows.map_err(|error| database_problem(&error.into()))?;
             let Some(last) = rows.last().map(|row| row.seq) else { return Ok(()) };
             let now = self.clock.now();
-            let sent = match (sender, sink) {
+            let result = match (sender, sink) {
                 (Err(problem), _) => Err(problem.clone()),
-                (Ok(Sender::Webhook(client)), AuditSink::Webhook { url, secret, .. }) => {
+                (Ok(SinkClient::Webhook(client)), AuditSink::Webhook { url, secret, .. }) => {
                     webhook::send(client, url, secret, &rows, now).await
                 }
-                (Ok(_), AuditSink::Syslog { server, authorities }) => {
+                (Ok(_), AuditSink::Syslog { server, ca_pem: authorities }) => {
                     syslog::send(server, authorities.as_deref(), &rows).await
                 }
-                (Ok(_), AuditSink::Webhook { .. }) => Err(failure("Cannot create the HTTP client")),
+                (Ok(_), AuditSink::Webhook { .. }) => Err(delivery_problem("Cannot create the HTTP client")),
             };
-            let known = cursor.clone();
-            match &sent {
-                Ok(()) => cursor = AuditCursor { shipped: last, at: Some(now), ..AuditCursor::default() },
+            let previous = cursor.clone();
+            match &result {
+                Ok(()) => cursor = AuditCursor { shipped: last, shipped_at: Some(now), ..AuditCursor::default() },
                 Err(problem) => {
                     problem.title.clone_into(&mut cursor.problem);
                     cursor.failing_since = cursor.failing_since.or(Some(now));
                 }
             }
-            if cursor != known {
-                self.set_cursor(sink, &cursor).await.map_err(|error| unreadable(&error))?;
+            if cursor != previous {
+                self.set_cursor(sink, &cursor).await.map_err(|error| database_problem(&error))?;
             }
-            sent?;
+            result?;
         }
     }
 
-    async fn cursor_of(&self, sink: &AuditSink) -> Result<AuditCursor, Problem> {
-        self.store.audit_cursor(&sink.id()).await.map_err(|error| unreadable(&error.into()))
+    async fn load_cursor(&self, sink: &AuditSink) -> Result<AuditCursor, Problem> {
+        self.store.audit_cursor(&sink.id()).await.map_err(|error| database_problem(&error.into()))
     }
 
     async fn set_cursor(&self, sink: &AuditSink, cursor: &AuditCursor) -> Result<(), CoreError> {
@@ -101,18 +103,19 @@ impl Audit {
     }
 
     /// How sending goes, for pages.
-    pub(super) async fn audit_shipping(&self, newest: i64) -> Result<Vec<AuditShipping>, CoreError> {
-        let mut all = Vec::new();
+    pub(super) async fn shipping_status(&self, newest_seq: i64) -> Result<Vec<AuditShipping>, CoreError> {
+        let mut statuses = Vec::new();
         for sink in &self.config.audit_sinks {
-            let AuditCursor { shipped, at, problem, failing_since } = self.store.audit_cursor(&sink.id()).await?;
-            let waiting = (newest - shipped).max(0);
-            all.push(AuditShipping { target: sink.target(), shipped, waiting, at, problem, failing_since });
+            let AuditCursor { shipped, shipped_at: at, problem, failing_since } =
+                self.store.audit_cursor(&sink.id()).await?;
+            let waiting = (newest_seq - shipped).max(0);
+            statuses.push(AuditShipping { target: sink.target(), shipped, waiting, at, problem, failing_since });
         }
-        Ok(all)
+        Ok(statuses)
     }
 }
 
-fn unreadable(error: &CoreError) -> Problem {
+fn database_problem(error: &CoreError) -> Problem {
     tracing::warn!(error = chain(error), "cannot read the audit log for forwarding");
-    failure("Cannot access the console's database")
+    delivery_problem("Cannot access the console's database")
 }

@@ -2,7 +2,7 @@
 //! the chain can be checked where it arrives. Syslog acknowledges nothing: a batch over TCP counts as arrived when the server
 //! has closed the connection in order after it was ended from here, which a server does that has read to the end.
 
-use crate::config::audit_sinks::{SyslogBy, SyslogServer, failure};
+use crate::config::audit_sinks::{SyslogServer, SyslogTransport, delivery_problem};
 use quorate_domain::{
     Problem,
     audit::{AuditEvent, AuditOutcome},
@@ -21,9 +21,9 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 /// How long connecting, and sending a batch, may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a server may take to close its end after it has read all. One that keeps it open has read it, too.
-const CLOSING: Duration = Duration::from_secs(3);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Facility 13 is "log audit".
 const FACILITY: u8 = 13;
 /// The number that RFC 5612 keeps for those who have none of their own.
@@ -31,11 +31,11 @@ const DATA_ID: &str = "quorate@32473";
 const BOM: &str = "\u{feff}";
 
 /// Sends rows; all of them arrived, as far as syslog tells, when it answers.
-pub(super) async fn send(server: &SyslogServer, authorities: Option<&str>, rows: &[AuditEvent]) -> Result<(), Problem> {
+pub(super) async fn send(server: &SyslogServer, ca_pem: Option<&str>, rows: &[AuditEvent]) -> Result<(), Problem> {
     let name = host_name();
-    let lines = rows.iter().map(|row| line(&name, row));
-    if server.by == SyslogBy::Udp {
-        return datagrams(server, lines).await.map_err(|error| failure(format!("Sending failed: {error}")));
+    let lines = rows.iter().map(|row| format_message(&name, row));
+    if server.transport == SyslogTransport::Udp {
+        return send_udp(server, lines).await.map_err(|error| delivery_problem(format!("Sending failed: {error}")));
     }
     let mut frames = Vec::new();
     for line in lines {
@@ -43,40 +43,41 @@ pub(super) async fn send(server: &SyslogServer, authorities: Option<&str>, rows:
         frames.extend_from_slice(format!("{} ", line.len()).as_bytes());
         frames.extend_from_slice(line.as_bytes());
     }
-    let to = (server.host.as_str(), server.port);
-    let stream = timeout(PATIENCE, TcpStream::connect(to)).await.map_err(|_| late())?;
-    let stream = stream.map_err(|error| failure(format!("Connecting failed: {error}")))?;
-    if server.by == SyslogBy::Tcp {
-        return pour(stream, &frames).await;
+    let address = (server.host.as_str(), server.port);
+    let stream = timeout(TIMEOUT, TcpStream::connect(address)).await.map_err(|_| timed_out())?;
+    let stream = stream.map_err(|error| delivery_problem(format!("Connecting failed: {error}")))?;
+    if server.transport == SyslogTransport::Tcp {
+        return write_and_close(stream, &frames).await;
     }
-    let config = tls(authorities)?;
+    let config = tls_config(ca_pem)?;
     let host = ServerName::try_from(server.host.clone())
-        .map_err(|_| failure("The server name is not a valid TLS server name"))?;
-    let shaking = TlsConnector::from(Arc::new(config)).connect(host, stream);
-    let stream = timeout(PATIENCE, shaking).await.map_err(|_| late())?;
-    pour(stream.map_err(|error| failure(format!("TLS failed: {error}")))?, &frames).await
+        .map_err(|_| delivery_problem("The server name is not a valid TLS server name"))?;
+    let handshake = TlsConnector::from(Arc::new(config)).connect(host, stream);
+    let stream = timeout(TIMEOUT, handshake).await.map_err(|_| timed_out())?;
+    write_and_close(stream.map_err(|error| delivery_problem(format!("TLS failed: {error}")))?, &frames).await
 }
 
-fn late() -> Problem {
-    failure(format!("Timed out after {} s waiting for the server", PATIENCE.as_secs()))
+fn timed_out() -> Problem {
+    delivery_problem(format!("Timed out after {} s waiting for the server", TIMEOUT.as_secs()))
 }
 
-fn tls(authorities: Option<&str>) -> Result<ClientConfig, Problem> {
-    let wrong = |error: &dyn std::fmt::Display| failure(format!("Cannot load the CA certificates: {error}"));
+fn tls_config(ca_pem: Option<&str>) -> Result<ClientConfig, Problem> {
+    let ca_error =
+        |error: &dyn std::fmt::Display| delivery_problem(format!("Cannot load the CA certificates: {error}"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider);
-    let builder = builder.with_safe_default_protocol_versions().map_err(|error| wrong(&error))?;
-    let Some(pem) = authorities else {
-        return Ok(builder.with_platform_verifier().map_err(|error| wrong(&error))?.with_no_client_auth());
+    let builder = builder.with_safe_default_protocol_versions().map_err(|error| ca_error(&error))?;
+    let Some(pem) = ca_pem else {
+        return Ok(builder.with_platform_verifier().map_err(|error| ca_error(&error))?.with_no_client_auth());
     };
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        roots.add(certificate.map_err(|error| wrong(&error))?).map_err(|error| wrong(&error))?;
+        roots.add(certificate.map_err(|error| ca_error(&error))?).map_err(|error| ca_error(&error))?;
     }
     Ok(builder.with_root_certificates(roots).with_no_client_auth())
 }
 
-async fn datagrams(server: &SyslogServer, lines: impl Iterator<Item = String>) -> io::Result<()> {
+async fn send_udp(server: &SyslogServer, lines: impl Iterator<Item = String>) -> io::Result<()> {
     let to = tokio::net::lookup_host((server.host.as_str(), server.port)).await?.next();
     let to = to.ok_or_else(|| io::Error::other("the host name does not resolve to an address"))?;
     let from = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
@@ -88,22 +89,22 @@ async fn datagrams(server: &SyslogServer, lines: impl Iterator<Item = String>) -
     Ok(())
 }
 
-async fn pour(mut stream: impl AsyncRead + AsyncWrite + Unpin, frames: &[u8]) -> Result<(), Problem> {
-    let sent = async {
+async fn write_and_close(mut stream: impl AsyncRead + AsyncWrite + Unpin, frames: &[u8]) -> Result<(), Problem> {
+    let write = async {
         stream.write_all(frames).await?;
         stream.shutdown().await
     };
-    let broke = |error: io::Error| failure(format!("Connection lost: {error}"));
-    timeout(PATIENCE, sent).await.map_err(|_| late())?.map_err(broke)?;
-    let mut rest = Vec::new();
-    match timeout(CLOSING, stream.take(4096).read_to_end(&mut rest)).await {
-        Ok(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => Err(broke(error)),
+    let connection_lost = |error: io::Error| delivery_problem(format!("Connection lost: {error}"));
+    timeout(TIMEOUT, write).await.map_err(|_| timed_out())?.map_err(connection_lost)?;
+    let mut trailing = Vec::new();
+    match timeout(CLOSE_TIMEOUT, stream.take(4096).read_to_end(&mut trailing)).await {
+        Ok(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => Err(connection_lost(error)),
         _ => Ok(()),
     }
 }
 
 /// One row as a line of RFC 5424.
-fn line(host: &str, row: &AuditEvent) -> String {
+fn format_message(host: &str, row: &AuditEvent) -> String {
     let severity = match row.outcome {
         AuditOutcome::Ok => 6,
         AuditOutcome::Denied | AuditOutcome::Failed => 4,
@@ -123,7 +124,7 @@ fn line(host: &str, row: &AuditEvent) -> String {
         ("detail", &row.detail),
         ("hash", &row.hash),
     ]
-    .map(|(name, value)| (name, escaped(value)));
+    .map(|(name, value)| (name, escape_param_value(value)));
     for (name, value) in fields {
         // Writing to a string never fails.
         let _ = write!(line, " {name}=\"{value}\"");
@@ -133,7 +134,7 @@ fn line(host: &str, row: &AuditEvent) -> String {
 }
 
 /// Quotes, backslashes and closing brackets are escaped (RFC 5424, 6.3.3).
-fn escaped(value: &str) -> String {
+fn escape_param_value(value: &str) -> String {
     value.chars().fold(String::with_capacity(value.len()), |mut out, c| {
         if matches!(c, '"' | '\\' | ']') {
             out.push('\\');
@@ -156,7 +157,7 @@ mod tests {
     use quorate_domain::Timestamp;
 
     #[test]
-    fn a_line_is_what_rfc_5424_says() {
+    fn formats_a_record_as_rfc_5424() {
         let row = AuditEvent {
             seq: 7,
             at: Timestamp(1_709_210_096_007),
@@ -169,7 +170,7 @@ mod tests {
             hash: "ab".into(),
         };
         assert_eq!(
-            line("box", &row),
+            format_message("box", &row),
             "<108>1 2024-02-29T12:34:56.007Z box quorate - audit [quorate@32473 seq=\"7\" at=\"1709210096007\" \
              actor=\"anna\" source=\"::1\" action=\"host.add\" object=\"a\\\"b\\]c\\\\\" outcome=\"denied\" detail=\"\" \
              hash=\"ab\"] \u{feff}anna host.add a\"b]c\\: denied"

@@ -5,10 +5,10 @@
 //! `Quorate-Signature: t=<seconds since 1970>,v1=<hex>`, where the hex digits are HMAC-SHA-256 with the secret over those seconds
 //! in decimal, a full stop, and the body.
 
-use super::files::ndjson;
+use super::export::encode_ndjson;
 use crate::{
-    config::audit_sinks::{WebhookUrl, failure},
-    error::innermost,
+    config::audit_sinks::{WebhookUrl, delivery_problem},
+    error::root_cause,
 };
 use hmac::{Hmac, Mac};
 use quorate_domain::{Problem, Timestamp, audit::AuditEvent};
@@ -18,20 +18,20 @@ use sha2::Sha256;
 use std::time::Duration;
 
 /// How long a receiver may take for a batch.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
 /// The header with the signature.
-pub(crate) const SIGNATURE: &str = "quorate-signature";
+pub(crate) const SIGNATURE_HEADER: &str = "quorate-signature";
 
 /// A client for one place.
-pub(crate) fn client(authorities: Option<&str>) -> Result<Client, Problem> {
+pub(crate) fn client(ca_pem: Option<&str>) -> Result<Client, Problem> {
     // reqwest comes without a provider of its own; whoever installed one before installed this one.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let wrong = |_| failure("Cannot load the CA certificates");
-    let mut builder = Client::builder().redirect(Policy::none()).timeout(PATIENCE).user_agent("quorate");
-    if let Some(pem) = authorities {
-        builder = builder.tls_certs_only(Certificate::from_pem_bundle(pem.as_bytes()).map_err(wrong)?);
+    let ca_error = |_| delivery_problem("Cannot load the CA certificates");
+    let mut builder = Client::builder().redirect(Policy::none()).timeout(TIMEOUT).user_agent("quorate");
+    if let Some(pem) = ca_pem {
+        builder = builder.tls_certs_only(Certificate::from_pem_bundle(pem.as_bytes()).map_err(ca_error)?);
     }
-    builder.build().map_err(wrong)
+    builder.build().map_err(ca_error)
 }
 
 /// Posts rows; its receiver has them when it answers.
@@ -42,11 +42,11 @@ pub(super) async fn send(
     rows: &[AuditEvent],
     now: Timestamp,
 ) -> Result<(), Problem> {
-    let body = ndjson(rows).map_err(|error| failure(format!("Cannot serialize the batch: {error}")))?;
+    let body = encode_ndjson(rows).map_err(|error| delivery_problem(format!("Cannot serialize the batch: {error}")))?;
     let request = client
         .post(url.url().clone())
         .header("content-type", "application/x-ndjson")
-        .header(SIGNATURE, signature(secret, now, &body))
+        .header(SIGNATURE_HEADER, signature(secret, now, &body))
         .body(body);
     deliver(request).await
 }
@@ -54,25 +54,26 @@ pub(super) async fn send(
 /// Sends a request and checks its status. The response body is ignored, because error pages often repeat the secret path.
 pub(crate) async fn deliver(request: RequestBuilder) -> Result<(), Problem> {
     match request.send().await {
-        Ok(answer) if answer.status().is_success() => Ok(()),
-        Ok(answer) if answer.status().is_redirection() => {
-            Err(failure(format!("The webhook returned HTTP {}; redirects are not followed", answer.status().as_u16())))
-        }
-        Ok(answer) => Err(failure(format!("The webhook returned HTTP {}", answer.status().as_u16()))),
-        Err(error) => Err(failure(words(&error.without_url()))),
+        Ok(response) if response.status().is_success() => Ok(()),
+        Ok(response) if response.status().is_redirection() => Err(delivery_problem(format!(
+            "The webhook returned HTTP {}; redirects are not followed",
+            response.status().as_u16()
+        ))),
+        Ok(response) => Err(delivery_problem(format!("The webhook returned HTTP {}", response.status().as_u16()))),
+        Err(error) => Err(delivery_problem(error_message(&error.without_url()))),
     }
 }
 
 /// Why nobody answered, without the URL, whose path can be a secret.
-fn words(error: &reqwest::Error) -> String {
+fn error_message(error: &reqwest::Error) -> String {
     let mut text = if error.is_timeout() {
-        format!("Timed out after {} s waiting for the webhook", PATIENCE.as_secs())
+        format!("Timed out after {} s waiting for the webhook", TIMEOUT.as_secs())
     } else if error.is_connect() {
         "Connecting failed".to_owned()
     } else {
         "Sending failed".to_owned()
     };
-    let cause = innermost(error);
+    let cause = root_cause(error);
     if !std::ptr::addr_eq(cause, error) {
         text = format!("{text}: {cause}");
     }
@@ -93,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_signature_can_be_reckoned_by_anybody_who_knows_the_secret() {
+    fn signature_matches_openssl() {
         // Reckoned with another program: printf '1709210096.{}\n' | openssl dgst -sha256 -hmac Jefe
         let signed = signature(&SecretString::from("Jefe"), Timestamp(1_709_210_096_999), b"{}\n");
         assert_eq!(signed, "t=1709210096,v1=8123e89df295f4945240b68cc7b1ad5bfbd5396e52dcb67747da55e45b6b6071");

@@ -1,10 +1,10 @@
 //! Issues permits, and checks re-authentication and typed confirmations. Every refusal is audited.
 
 use crate::{
-    actor::{Actor, Via},
+    actor::{Actor, AuthMethod},
     auth::Auth,
     error::CoreError,
-    permit::{Act, Permit, RunPermit, account_refusal, action_name, hidden, scope_of},
+    permit::{Act, Permit, RunPermit, account_denial, action_name, hidden_cluster_error, scope_of},
 };
 use quorate_domain::{
     ApprovalId, ClusterId, DrillId, OperationId, Problem, ProblemKind, Scope, SnapshotId, plan::OperationClass,
@@ -25,13 +25,14 @@ impl Auth {
     /// `Forbidden` when the role, the rules for keys, or the kind of token does not allow it; `NotFound` for a cluster that the
     /// actor does not see, as if there were none.
     pub async fn permit<A: Act>(&self, actor: &Actor, scope: Scope) -> Result<Permit<A>, CoreError> {
-        let why = match Permit::issue(actor, &scope, self.opened_scope(&scope).as_ref()) {
+        let reason = match Permit::issue(actor, &scope, self.opened_scope(&scope).as_ref()) {
             Ok(permit) => return Ok(permit),
-            Err(why) => why,
+            Err(reason) => reason,
         };
-        let object = self.told_object(actor, &scope).await;
-        self.audit.record_denial(actor, &action_name(A::ACTION), &object, &why).await;
-        Err(hidden(actor, A::ACTION, &scope).unwrap_or_else(|| Problem::new(ProblemKind::Forbidden, why).into()))
+        let object = self.denial_object(actor, &scope).await;
+        self.audit.record_denial(actor, &action_name(A::ACTION), &object, &reason).await;
+        Err(hidden_cluster_error(actor, A::ACTION, &scope)
+            .unwrap_or_else(|| Problem::new(ProblemKind::Forbidden, reason).into()))
     }
 
     /// Asks whether `actor` may do `A` with a snapshot: in its cluster, if it has one or had one that is forgotten. That there
@@ -40,8 +41,8 @@ impl Auth {
     /// # Errors
     /// As [`Auth::permit`].
     pub async fn permit_snapshot<A: Act>(&self, actor: &Actor, id: &SnapshotId) -> Result<Permit<A>, CoreError> {
-        let of = self.store.snapshot(id).await?.and_then(|snapshot| snapshot.whose().cloned());
-        self.permit(actor, seen_scope(actor, of)).await
+        let cluster_id = self.store.snapshot(id).await?.and_then(|snapshot| snapshot.owning_cluster().cloned());
+        self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
     /// The same with a drill.
@@ -49,8 +50,8 @@ impl Auth {
     /// # Errors
     /// As [`Auth::permit`].
     pub async fn permit_drill<A: Act>(&self, actor: &Actor, id: &DrillId) -> Result<Permit<A>, CoreError> {
-        let of = self.store.drill(id).await?.and_then(|drill| drill.cluster);
-        self.permit(actor, seen_scope(actor, of)).await
+        let cluster_id = self.store.drill(id).await?.and_then(|drill| drill.cluster);
+        self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
     /// The same with an operation.
@@ -58,8 +59,8 @@ impl Auth {
     /// # Errors
     /// As [`Auth::permit`].
     pub async fn permit_operation<A: Act>(&self, actor: &Actor, id: &OperationId) -> Result<Permit<A>, CoreError> {
-        let of = self.store.cluster_of_operation(id).await?;
-        self.permit(actor, seen_scope(actor, of)).await
+        let cluster_id = self.store.cluster_of_operation(id).await?;
+        self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
     /// The same with a request for approval.
@@ -67,8 +68,8 @@ impl Auth {
     /// # Errors
     /// As [`Auth::permit`].
     pub async fn permit_approval<A: Act>(&self, actor: &Actor, id: &ApprovalId) -> Result<Permit<A>, CoreError> {
-        let of = self.store.approval_request(id).await?.map(|request| request.cluster);
-        self.permit(actor, seen_scope(actor, of)).await
+        let cluster_id = self.store.approval_request(id).await?.map(|request| request.cluster);
+        self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
     /// Asks whether `actor` may run what a request for approval asks for, and so decide it.
@@ -77,7 +78,7 @@ impl Auth {
     /// As [`Auth::permit`].
     pub async fn permit_decision(&self, actor: &Actor, id: &ApprovalId) -> Result<RunPermit, CoreError> {
         let request = self.store.approval_request(id).await?;
-        match request.filter(|request| actor.rights.sees(&request.cluster)) {
+        match request.filter(|request| actor.rights.can_see(&request.cluster)) {
             Some(request) => self.permit_class(actor, request.class, Scope::Cluster(request.cluster)).await,
             None => self.permit_class(actor, OperationClass::Guarded, Scope::Global).await,
         }
@@ -88,8 +89,8 @@ impl Auth {
     /// # Errors
     /// As [`Auth::permit`].
     pub async fn permit_opened<A: Act>(&self, actor: &Actor, id: &ClusterId) -> Result<Permit<A>, CoreError> {
-        let of = self.opened.source(id).and_then(|(_, cluster)| cluster);
-        self.permit(actor, seen_scope(actor, of)).await
+        let cluster_id = self.opened.source(id).and_then(|(_, cluster)| cluster);
+        self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
     /// Asks whether `actor` may plan and start operations of `class` in `scope`.
@@ -118,13 +119,13 @@ impl Auth {
         &self,
         permit: &RunPermit,
         title: &str,
-        wanted: Option<&str>,
+        expected: Option<&str>,
         typed: Option<&str>,
     ) -> Result<(), CoreError> {
         if permit.class() == OperationClass::Dangerous {
             self.check_dangerous(permit.actor(), title).await?;
         }
-        match wanted {
+        match expected {
             Some(name) if typed != Some(name) => {
                 Err(Problem::field("confirm", format!("Type the name {name} to confirm")).into())
             }
@@ -137,26 +138,33 @@ impl Auth {
     /// # Errors
     /// `Reauthenticate` for a session, `Forbidden` for a token; both leave an audit row.
     pub async fn check_dangerous(&self, actor: &Actor, title: &str) -> Result<(), CoreError> {
-        if let Via::Token { destructive: false, name, .. } = &actor.via {
-            let why = format!("The token {name} is not allowed to start destructive operations");
-            self.audit.record_denial(actor, "operation.start", title, &why).await;
-            let problem = Problem::new(ProblemKind::Forbidden, why);
+        if let AuthMethod::Token { destructive: false, name, .. } = &actor.auth_method {
+            let reason = format!("The token {name} is not allowed to start destructive operations");
+            self.audit.record_denial(actor, "operation.start", title, &reason).await;
+            let problem = Problem::new(ProblemKind::Forbidden, reason);
             return Err(problem.with_detail("Create a token with the scope “destructive”.").into());
         }
-        self.check_person(actor, "operation.start", title).await
+        self.require_reauthentication(actor, "operation.start", title).await
     }
 
     /// Whether a person in the browser gave the password lately: somebody who finds an unlocked browser must not go on from there.
     ///
     /// # Errors
     /// `Reauthenticate` for a session, with an audit row `action` about `object`.
-    pub(crate) async fn check_person(&self, actor: &Actor, action: &str, object: &str) -> Result<(), CoreError> {
+    pub(crate) async fn require_reauthentication(
+        &self,
+        actor: &Actor,
+        action: &str,
+        object: &str,
+    ) -> Result<(), CoreError> {
         let now = self.clock.now();
-        if !matches!(actor.via, Via::Session) || actor.reauthenticated_until.is_some_and(|until| until > now) {
+        if !matches!(actor.auth_method, AuthMethod::Session)
+            || actor.reauthenticated_until.is_some_and(|until| until > now)
+        {
             return Ok(());
         }
         let title =
-            if actor.password { "Enter your password again to continue" } else { "Re-authenticate to continue" };
+            if actor.has_password { "Enter your password again to continue" } else { "Re-authenticate to continue" };
         let problem = Problem::new(ProblemKind::Reauthenticate, title)
             .with_detail("Sensitive actions require re-authentication, which is valid for five minutes.");
         self.audit.record_denial(actor, action, object, &problem.title).await;
@@ -167,22 +175,27 @@ impl Auth {
     ///
     /// # Errors
     /// `Forbidden`, with an audit row.
-    pub(crate) async fn check_accounts(&self, actor: &Actor, action: &str, object: &str) -> Result<(), CoreError> {
-        let Some(why) = account_refusal(actor) else { return Ok(()) };
-        self.audit.record_denial(actor, action, object, &why).await;
-        Err(Problem::new(ProblemKind::Forbidden, why).into())
+    pub(crate) async fn check_account_access(
+        &self,
+        actor: &Actor,
+        action: &str,
+        object: &str,
+    ) -> Result<(), CoreError> {
+        let Some(reason) = account_denial(actor) else { return Ok(()) };
+        self.audit.record_denial(actor, action, object, &reason).await;
+        Err(Problem::new(ProblemKind::Forbidden, reason).into())
     }
 
     /// What a denial's row says it was about; whoever does not see a cluster reads the own rows, and finds no name there.
-    pub(crate) async fn told_object(&self, actor: &Actor, scope: &Scope) -> String {
+    pub(crate) async fn denial_object(&self, actor: &Actor, scope: &Scope) -> String {
         match scope {
-            Scope::Cluster(cluster) | Scope::Keys(cluster, _) if !actor.rights.sees(cluster) => cluster.to_string(),
+            Scope::Cluster(cluster) | Scope::Keys(cluster, _) if !actor.rights.can_see(cluster) => cluster.to_string(),
             _ => self.audit.scope_object(scope).await,
         }
     }
 }
 
 /// The scope of something of `cluster`; of a cluster that `actor` does not see there is nothing.
-fn seen_scope(actor: &Actor, cluster: Option<ClusterId>) -> Scope {
-    scope_of(cluster.filter(|cluster| actor.rights.sees(cluster)).as_ref())
+fn visible_scope(actor: &Actor, cluster: Option<ClusterId>) -> Scope {
+    scope_of(cluster.filter(|cluster| actor.rights.can_see(cluster)).as_ref())
 }

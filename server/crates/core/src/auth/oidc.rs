@@ -12,15 +12,15 @@
 //! `attempt` is a login from the button to the way back, `arrive` finds or makes the user, `check` judges settings (pure). State,
 //! nonce and verifier of an attempt are the browser's to keep, signed (`users::browsers`).
 
-mod arrive;
 mod attempt;
-mod check;
 mod enrollment;
 mod http;
 mod provider;
+mod provision;
+mod validate;
 
-pub(crate) use attempt::Answers;
-pub use attempt::{Arrived, Begun, OidcAnswer, OidcAttempt};
+pub(crate) use attempt::UsedAttempts;
+pub use attempt::{OidcAttempt, OidcCallback, OidcOutcome, OidcRedirect};
 pub(crate) use enrollment::EnrollmentWindows;
 
 use crate::{
@@ -29,18 +29,18 @@ use crate::{
     error::CoreError,
     permit::{Permit, act},
 };
-use provider::{Proved, Provider, Refusal};
+use provider::{OidcError, Provider, VerifiedIdentity};
 use quorate_domain::{
     Problem, Role,
-    oidc::{Oidc, OidcSettings, OidcTried, PasswordsFor},
+    oidc::{Oidc, OidcSettings, OidcTestResult, PasswordLoginPolicy},
 };
 use secrecy::{ExposeSecret, SecretString};
 use std::sync::PoisonError;
 
 /// The name of the settings, and of the sealed client secret.
-const SETTING: &str = "oidc";
+const SETTING_KEY: &str = "oidc";
 /// Where the provider sends people back to, below the console's URL.
-pub const CALLBACK: &str = "/login/oidc/callback";
+pub const CALLBACK_PATH: &str = "/login/oidc/callback";
 
 impl Auth {
     /// The settings of single sign-on.
@@ -48,7 +48,7 @@ impl Auth {
     /// # Errors
     /// The storage failed.
     pub async fn oidc(&self, _permit: &Permit<act::ViewUsers>) -> Result<Oidc, CoreError> {
-        let has_secret = self.store.sealed_setting(SETTING).await?.is_some();
+        let has_secret = self.store.encrypted_setting(SETTING_KEY).await?.is_some();
         Ok(Oidc { settings: self.oidc_settings().await?, has_secret, redirect_uri: self.redirect_uri() })
     }
 
@@ -63,19 +63,22 @@ impl Auth {
         settings: OidcSettings,
         secret: Option<SecretString>,
     ) -> Result<(), CoreError> {
-        check::check(&settings)?;
+        validate::validate(&settings)?;
         self.check_dangerous(permit.actor(), "single sign-on").await?;
         let before = self.oidc_settings().await?;
         self.secret_for(&before, &settings, secret.as_ref()).await?;
         let mut tx = self.store.begin().await?;
         match &secret {
             None => {}
-            Some(secret) if secret.expose_secret().is_empty() => _ = tx.delete_setting(SETTING).await?,
-            Some(secret) => tx.set_sealed_setting(SETTING, secret).await?,
+            Some(secret) if secret.expose_secret().is_empty() => _ = tx.delete_setting(SETTING_KEY).await?,
+            Some(secret) => tx.set_encrypted_setting(SETTING_KEY, secret).await?,
         }
-        tx.set_setting(SETTING, &settings).await?;
+        tx.set_setting(SETTING_KEY, &settings).await?;
         let draft = AuditDraft::by(permit.actor(), "settings.single_sign_on", &settings.issuer);
-        draft.detail(&check::changes(&before, &settings, secret.is_some())).write(&mut tx, self.clock.now()).await?;
+        draft
+            .detail(&validate::describe_changes(&before, &settings, secret.is_some()))
+            .write(&mut tx, self.clock.now())
+            .await?;
         tx.commit().await?;
         Ok(())
     }
@@ -85,41 +88,43 @@ impl Auth {
     ///
     /// # Errors
     /// `Invalid` at the field that is wrong.
-    pub async fn try_oidc(
+    pub async fn test_oidc(
         &self,
         _permit: &Permit<act::ManageUsers>,
         settings: OidcSettings,
         secret: Option<SecretString>,
-    ) -> Result<OidcTried, CoreError> {
-        check::check(&OidcSettings { enabled: true, ..settings.clone() })?;
+    ) -> Result<OidcTestResult, CoreError> {
+        validate::validate(&OidcSettings { enabled: true, ..settings.clone() })?;
         let secret = self.secret_for(&self.oidc_settings().await?, &settings, secret.as_ref()).await?;
-        let provider = Provider::discover(&settings, secret, &self.redirect_uri()).await.map_err(|no| no.at_field())?;
-        Ok(provider.tried(&settings).await.map_err(|no| no.at_field())?)
+        let provider = Provider::discover(&settings, secret, &self.redirect_uri())
+            .await
+            .map_err(|error| error.into_field_problem())?;
+        Ok(provider.test_configuration(&settings).await.map_err(|error| error.into_field_problem())?)
     }
 
     /// What the page of the login offers besides a password: the button's words, if there is one, and for whom passwords are.
     ///
     /// # Errors
     /// The storage failed.
-    pub async fn login_offer(&self) -> Result<Option<(String, PasswordsFor)>, CoreError> {
+    pub async fn sso_login_options(&self) -> Result<Option<(String, PasswordLoginPolicy)>, CoreError> {
         let settings = self.oidc_settings().await?;
         Ok(settings.enabled.then_some((settings.label, settings.passwords)))
     }
 
     /// Whether a password opens anything to somebody of this role: passwords can be kept for admins.
-    pub(crate) async fn password_opens(&self, role: Role) -> Result<bool, CoreError> {
+    pub(crate) async fn is_password_login_allowed(&self, role: Role) -> Result<bool, CoreError> {
         let settings = self.oidc_settings().await?;
-        Ok(!settings.enabled || settings.passwords == PasswordsFor::Everyone || role == Role::Admin)
+        Ok(!settings.enabled || settings.passwords == PasswordLoginPolicy::Everyone || role == Role::Admin)
     }
 
     pub(crate) async fn oidc_settings(&self) -> Result<OidcSettings, CoreError> {
-        Ok(self.store.setting(SETTING).await?.unwrap_or_default())
+        Ok(self.store.setting(SETTING_KEY).await?.unwrap_or_default())
     }
 
     /// Where the provider sends people back to.
     fn redirect_uri(&self) -> String {
         let serving = self.serving.read().unwrap_or_else(PoisonError::into_inner);
-        format!("{}{CALLBACK}", serving.url)
+        format!("{}{CALLBACK_PATH}", serving.url)
     }
 
     /// The secret that goes with `settings`: the given one, or the kept one if that was for the same issuer.
@@ -127,16 +132,16 @@ impl Auth {
         &self,
         before: &OidcSettings,
         settings: &OidcSettings,
-        given: Option<&SecretString>,
+        supplied: Option<&SecretString>,
     ) -> Result<Option<SecretString>, CoreError> {
-        if let Some(given) = given {
-            return Ok(Some(given.clone()).filter(|given| !given.expose_secret().is_empty()));
+        if let Some(supplied) = supplied {
+            return Ok(Some(supplied.clone()).filter(|supplied| !supplied.expose_secret().is_empty()));
         }
-        let kept = self.store.sealed_setting(SETTING).await?;
-        if kept.is_some() && before.issuer != settings.issuer {
-            let why = "The stored client secret belongs to a different issuer; enter the secret for this provider";
-            return Err(Problem::field("client_secret", why).into());
+        let stored = self.store.encrypted_setting(SETTING_KEY).await?;
+        if stored.is_some() && before.issuer != settings.issuer {
+            let reason = "The stored client secret belongs to a different issuer; enter the secret for this provider";
+            return Err(Problem::field("client_secret", reason).into());
         }
-        Ok(kept)
+        Ok(stored)
     }
 }

@@ -4,12 +4,12 @@
 mod totp;
 
 use crate::{
-    actor::{Actor, Via},
+    actor::{Actor, AuthMethod},
     audit::AuditDraft,
     auth::{
         Auth,
-        sessions::{HALFWAY_MILLIS, Halfway, LoggedIn},
-        users::{throttle::Tries, user_in},
+        sessions::{LoggedIn, PENDING_LOGIN_TTL_MILLIS, PendingLogin},
+        users::{load_user, throttle::Attempt},
     },
     error::CoreError,
     permit::{Permit, act},
@@ -18,15 +18,15 @@ use crate::{
 use quorate_domain::{
     Problem, ProblemKind, UserId,
     audit::AuditOutcome,
-    users::{Enrolment, LoginPolicy, RecoveryCodes, SecondFactor},
+    users::{LoginPolicy, RecoveryCodes, TotpEnrolment, TwoFactorStatus},
 };
 use quorate_store::{SecondFactorRow, Tx, UserRow};
 use secrecy::{ExposeSecret, SecretString};
 
 /// How many recovery codes there are.
-const RECOVERY_CODES: usize = 10;
+const RECOVERY_CODE_COUNT: usize = 10;
 /// The name of the setting.
-const POLICY: &str = "login_policy";
+const POLICY_SETTING: &str = "login_policy";
 /// What a wrong, spent or late code is told.
 const WRONG_CODE: &str = "The code is incorrect or was already used; wait for the next code";
 
@@ -37,14 +37,14 @@ impl Auth {
     /// `Invalid` at `code`; `Throttled`; `Unauthenticated` when the password has to be given anew.
     pub async fn finish_login(
         &self,
-        halfway: &Halfway,
+        pending: &PendingLogin,
         code: &SecretString,
         source: &str,
     ) -> Result<LoggedIn, CoreError> {
-        let row = self.halfway_user(halfway, false).await?;
-        let failed = AuditDraft::of(&row.name, source, "session.login", &row.name);
-        let how = self.prove_code((&row.id, &row.name), code, failed).await?;
-        self.note_login(&row, source, &format!("with a {how}")).await?;
+        let row = self.pending_login_user(pending, false).await?;
+        let failure_record = AuditDraft::by_name(&row.name, source, "session.login", &row.name);
+        let code_kind = self.verify_code((&row.id, &row.name), code, failure_record).await?;
+        self.record_login(&row, source, &format!("with a {code_kind}")).await?;
         Ok(LoggedIn { user: row.id, auth_epoch: row.auth_epoch })
     }
 
@@ -52,8 +52,8 @@ impl Auth {
     ///
     /// # Errors
     /// `Unauthenticated` when the password has to be given anew.
-    pub async fn enrol_halfway(&self, halfway: &Halfway) -> Result<Enrolment, CoreError> {
-        let row = self.halfway_user(halfway, true).await?;
+    pub async fn enrol_during_login(&self, pending: &PendingLogin) -> Result<TotpEnrolment, CoreError> {
+        let row = self.pending_login_user(pending, true).await?;
         self.enrol(&row.id, &row.name).await
     }
 
@@ -63,14 +63,14 @@ impl Auth {
     /// As [`Auth::finish_login`].
     pub async fn finish_enrolment(
         &self,
-        halfway: &Halfway,
+        pending: &PendingLogin,
         code: &SecretString,
         source: &str,
     ) -> Result<(LoggedIn, RecoveryCodes), CoreError> {
-        let row = self.halfway_user(halfway, true).await?;
-        let draft = |action: &str| AuditDraft::of(&row.name, source, action, &row.name);
-        let codes = self.confirm((&row.id, &row.name), code, draft("second_factor.enrol")).await?;
-        self.note_login(&row, source, "with newly set up two-factor authentication").await?;
+        let row = self.pending_login_user(pending, true).await?;
+        let draft = |action: &str| AuditDraft::by_name(&row.name, source, action, &row.name);
+        let codes = self.confirm_enrollment((&row.id, &row.name), code, draft("second_factor.enrol")).await?;
+        self.record_login(&row, source, "with newly set up two-factor authentication").await?;
         Ok((LoggedIn { user: row.id, auth_epoch: row.auth_epoch }, codes))
     }
 
@@ -78,19 +78,19 @@ impl Auth {
     ///
     /// # Errors
     /// The storage failed.
-    pub async fn own_second_factor(&self, actor: &Actor) -> Result<SecondFactor, CoreError> {
+    pub async fn own_second_factor(&self, actor: &Actor) -> Result<TwoFactorStatus, CoreError> {
         let row = self.store.second_factor(&actor.user).await?;
         let since = row.as_ref().and_then(|row| row.confirmed_at);
         let recovery_codes = row.filter(|row| row.confirmed_at.is_some()).map_or(0, |row| row.recovery_codes);
-        let required = self.is_required(actor).await?;
-        Ok(SecondFactor { since, recovery_codes, required })
+        let required = self.is_second_factor_required(actor).await?;
+        Ok(TwoFactorStatus { since, recovery_codes, required })
     }
 
     /// Begins to make the actor's own second factor.
     ///
     /// # Errors
     /// `Reauthenticate`; `Conflict` when there is one.
-    pub async fn enrol_own(&self, actor: &Actor) -> Result<Enrolment, CoreError> {
+    pub async fn enrol_own_second_factor(&self, actor: &Actor) -> Result<TotpEnrolment, CoreError> {
         self.check_enrollment(actor).await?;
         self.enrol(&actor.user, &actor.name).await
     }
@@ -99,10 +99,14 @@ impl Auth {
     ///
     /// # Errors
     /// `Invalid` at `code`; `Throttled`; `Reauthenticate`; `Conflict` when there is nothing to confirm.
-    pub async fn confirm_own(&self, actor: &Actor, code: &SecretString) -> Result<RecoveryCodes, CoreError> {
+    pub async fn confirm_own_second_factor(
+        &self,
+        actor: &Actor,
+        code: &SecretString,
+    ) -> Result<RecoveryCodes, CoreError> {
         self.check_enrollment(actor).await?;
         let draft = AuditDraft::by(actor, "second_factor.enrol", &actor.name);
-        self.confirm((&actor.user, &actor.name), code, draft).await
+        self.confirm_enrollment((&actor.user, &actor.name), code, draft).await
     }
 
     /// Fresh recovery codes for the actor, in place of those before.
@@ -110,12 +114,12 @@ impl Auth {
     /// # Errors
     /// `Reauthenticate`; `Conflict` without a second factor.
     pub async fn renew_recovery_codes(&self, actor: &Actor) -> Result<RecoveryCodes, CoreError> {
-        self.check_own(actor, "second_factor.renew_codes").await?;
+        self.require_reauthenticated_session(actor, "second_factor.renew_codes").await?;
         if !self.has_second_factor(&actor.user).await? {
             return Err(CoreError::conflict("Recovery codes require two-factor authentication; set it up first"));
         }
         let mut tx = self.store.begin().await?;
-        let codes = new_codes(&mut tx, &actor.user).await?;
+        let codes = replace_recovery_codes(&mut tx, &actor.user).await?;
         let draft = AuditDraft::by(actor, "second_factor.renew_codes", &actor.name);
         draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
@@ -127,15 +131,15 @@ impl Auth {
     /// # Errors
     /// `Reauthenticate`; `Conflict` while the console asks the actor for one.
     pub async fn remove_own_second_factor(&self, actor: &Actor) -> Result<(), CoreError> {
-        self.check_own(actor, "second_factor.remove").await?;
-        if self.is_required(actor).await? {
-            let stays = Problem::new(
+        self.require_reauthenticated_session(actor, "second_factor.remove").await?;
+        if self.is_second_factor_required(actor).await? {
+            let problem = Problem::new(
                 ProblemKind::Conflict,
                 "Two-factor authentication is required for your account and cannot be removed",
             );
-            let how = "To switch devices, ask an admin to reset two-factor authentication. You then set it up again at \
+            let advice = "To switch devices, ask an admin to reset two-factor authentication. You then set it up again at \
              your next login.";
-            return Err(stays.with_detail(how).into());
+            return Err(problem.with_detail(advice).into());
         }
         let mut tx = self.store.begin().await?;
         if !tx.delete_second_factor(&actor.user).await? {
@@ -155,13 +159,13 @@ impl Auth {
         if *user == permit.actor().user {
             return Err(CoreError::conflict("Remove your own two-factor authentication under Settings instead"));
         }
-        self.check_person(permit.actor(), "second_factor.reset", user.as_str()).await?;
+        self.require_reauthentication(permit.actor(), "second_factor.reset", user.as_str()).await?;
         let mut tx = self.store.begin().await?;
-        let row = user_in(&mut tx, user).await?;
+        let row = load_user(&mut tx, user).await?;
         if !tx.delete_second_factor(user).await? {
             return Err(CoreError::conflict(format!("{} has not set up two-factor authentication", row.name)));
         }
-        tx.raise_epoch(user).await?;
+        tx.increment_epoch(user).await?;
         tx.delete_sessions_of(user).await?;
         let draft = AuditDraft::by(permit.actor(), "second_factor.reset", &row.name);
         draft.write(&mut tx, self.clock.now()).await?;
@@ -174,7 +178,7 @@ impl Auth {
     /// # Errors
     /// The storage failed.
     pub async fn login_policy(&self, _permit: &Permit<act::ViewUsers>) -> Result<LoginPolicy, CoreError> {
-        self.policy().await
+        self.load_login_policy().await
     }
 
     /// Changes it; whoever is logged in stays so.
@@ -186,9 +190,9 @@ impl Auth {
         permit: &Permit<act::ManageUsers>,
         policy: LoginPolicy,
     ) -> Result<(), CoreError> {
-        self.check_person(permit.actor(), "settings.login_policy", "login").await?;
+        self.require_reauthentication(permit.actor(), "settings.login_policy", "login").await?;
         let mut tx = self.store.begin().await?;
-        tx.set_setting(POLICY, &policy).await?;
+        tx.set_setting(POLICY_SETTING, &policy).await?;
         let detail = format!("two-factor authentication required for {:?}", policy.second_factor).to_lowercase();
         let draft = AuditDraft::by(permit.actor(), "settings.login_policy", "login").detail(&detail);
         draft.write(&mut tx, self.clock.now()).await?;
@@ -198,12 +202,12 @@ impl Auth {
 
     /// Whether the console asks the actor for a second factor. It does so beside passwords only: of whoever has none the provider
     /// asks what it wants.
-    async fn is_required(&self, actor: &Actor) -> Result<bool, CoreError> {
-        Ok(actor.password && self.policy().await?.second_factor.includes(&actor.rights))
+    async fn is_second_factor_required(&self, actor: &Actor) -> Result<bool, CoreError> {
+        Ok(actor.has_password && self.load_login_policy().await?.second_factor.applies_to(&actor.rights))
     }
 
-    pub(crate) async fn policy(&self) -> Result<LoginPolicy, CoreError> {
-        Ok(self.store.setting(POLICY).await?.unwrap_or_default())
+    pub(crate) async fn load_login_policy(&self) -> Result<LoginPolicy, CoreError> {
+        Ok(self.store.setting(POLICY_SETTING).await?.unwrap_or_default())
     }
 
     pub(crate) async fn has_second_factor(&self, user: &UserId) -> Result<bool, CoreError> {
@@ -214,41 +218,41 @@ impl Auth {
     ///
     /// # Errors
     /// `Throttled`, or `Invalid` at `code`.
-    pub(crate) async fn prove_code(
+    pub(crate) async fn verify_code(
         &self,
         (user, name): (&UserId, &str),
         code: &SecretString,
-        failed: AuditDraft,
+        failure_record: AuditDraft,
     ) -> Result<&'static str, CoreError> {
-        let tries = Tries::Codes { name };
-        self.begin_try_of(tries, Some(user)).await?;
-        let counting = self.counting(user).await?;
+        let attempt = Attempt::Code { name };
+        self.count_attempt_for_user(attempt, Some(user)).await?;
+        let factor = self.confirmed_second_factor(user).await?;
         let mut tx = self.store.begin().await?;
-        let how = match counting {
+        let code_kind = match factor {
             None => None,
-            Some(row) => match totp::step_of(&row.key, code.expose_secret(), self.clock.now())? {
-                Some(step) => tx.spend_step(user, step).await?.then_some("code"),
+            Some(row) => match totp::matching_step(&row.key, code.expose_secret(), self.clock.now())? {
+                Some(step) => tx.consume_totp_step(user, step).await?.then_some("code"),
                 None => {
                     let hash = random::code_hash(code.expose_secret());
-                    tx.spend_recovery_code(user, &hash).await?.then_some("recovery code")
+                    tx.consume_recovery_code(user, &hash).await?.then_some("recovery code")
                 }
             },
         };
-        let Some(how) = how else {
+        let Some(code_kind) = code_kind else {
             tx.rollback().await?;
-            self.audit.record(failed.outcome(AuditOutcome::Failed).detail("wrong code")).await?;
+            self.audit.record(failure_record.outcome(AuditOutcome::Failed).detail("wrong code")).await?;
             return Err(Problem::field("code", WRONG_CODE).into());
         };
         tx.commit().await?;
-        self.login.throttle.succeeded(tries);
-        Ok(how)
+        self.login.throttle.succeeded(attempt);
+        Ok(code_kind)
     }
 
-    async fn counting(&self, user: &UserId) -> Result<Option<SecondFactorRow>, CoreError> {
+    async fn confirmed_second_factor(&self, user: &UserId) -> Result<Option<SecondFactorRow>, CoreError> {
         Ok(self.store.second_factor(user).await?.filter(|row| row.confirmed_at.is_some()))
     }
 
-    async fn enrol(&self, user: &UserId, name: &str) -> Result<Enrolment, CoreError> {
+    async fn enrol(&self, user: &UserId, name: &str) -> Result<TotpEnrolment, CoreError> {
         let key = totp::new_key();
         let enrolment = totp::enrolment(&key, name)?;
         let mut tx = self.store.begin().await?;
@@ -259,14 +263,14 @@ impl Auth {
         Ok(enrolment)
     }
 
-    async fn confirm(
+    async fn confirm_enrollment(
         &self,
         (user, name): (&UserId, &str),
         code: &SecretString,
         draft: AuditDraft,
     ) -> Result<RecoveryCodes, CoreError> {
-        let tries = Tries::Codes { name };
-        self.begin_try_of(tries, Some(user)).await?;
+        let attempt = Attempt::Code { name };
+        self.count_attempt_for_user(attempt, Some(user)).await?;
         let now = self.clock.now();
         // In the change itself: another tab may propose another key at any time.
         let mut tx = self.store.begin().await?;
@@ -275,41 +279,43 @@ impl Auth {
             tx.rollback().await?;
             return Err(CoreError::conflict("No two-factor authentication setup is in progress; start again"));
         };
-        let Some(step) = totp::step_of(&proposed.key, code.expose_secret(), now)? else {
+        let Some(step) = totp::matching_step(&proposed.key, code.expose_secret(), now)? else {
             tx.rollback().await?;
             self.audit.record(draft.outcome(AuditOutcome::Failed).detail("wrong code")).await?;
-            let why = "The code is incorrect: scan the QR code on this page, check your device's clock, and enter the \
+            let reason = "The code is incorrect: scan the QR code on this page, check your device's clock, and enter the \
              current code";
-            return Err(Problem::field("code", why).into());
+            return Err(Problem::field("code", reason).into());
         };
         tx.confirm_second_factor(user, now, step).await?;
-        let codes = new_codes(&mut tx, user).await?;
+        let codes = replace_recovery_codes(&mut tx, user).await?;
         draft.write(&mut tx, now).await?;
         tx.commit().await?;
-        self.login.throttle.succeeded(tries);
+        self.login.throttle.succeeded(attempt);
         Ok(codes)
     }
 
     /// The user of a login that is halfway, if it may still go on; `enrol` says for which of the two steps.
-    async fn halfway_user(&self, halfway: &Halfway, enrol: bool) -> Result<UserRow, CoreError> {
-        let over = self.clock.now() >= halfway.at.plus_millis(HALFWAY_MILLIS);
-        let row = self.store.user(&halfway.user).await?;
-        let good = |row: &UserRow| row.may_log_in() && row.auth_epoch == halfway.auth_epoch;
-        let row = row.filter(|row| !over && halfway.enrol == enrol && good(row));
+    async fn pending_login_user(&self, pending: &PendingLogin, enrol: bool) -> Result<UserRow, CoreError> {
+        let expired = self.clock.now() >= pending.at.plus_millis(PENDING_LOGIN_TTL_MILLIS);
+        let row = self.store.user(&pending.user).await?;
+        let is_valid = |row: &UserRow| row.may_log_in() && row.auth_epoch == pending.auth_epoch;
+        let row = row.filter(|row| !expired && pending.enrol == enrol && is_valid(row));
         row.ok_or_else(|| Problem::new(ProblemKind::Unauthenticated, "The login timed out; log in again").into())
     }
 
     async fn check_enrollment(&self, actor: &Actor) -> Result<(), CoreError> {
-        if matches!(actor.via, Via::Session) && self.login.enrollment_windows.is_open(actor, self.clock.now()) {
+        if matches!(actor.auth_method, AuthMethod::Session)
+            && self.login.enrollment_windows.is_open(actor, self.clock.now())
+        {
             return Ok(());
         }
-        self.check_own(actor, "second_factor.enrol").await
+        self.require_reauthenticated_session(actor, "second_factor.enrol").await
     }
 
     /// Own accounts are for persons: a session whose password was given again.
-    async fn check_own(&self, actor: &Actor, action: &str) -> Result<(), CoreError> {
-        match actor.via {
-            Via::Session => self.check_person(actor, action, &actor.name).await,
+    async fn require_reauthenticated_session(&self, actor: &Actor, action: &str) -> Result<(), CoreError> {
+        match actor.auth_method {
+            AuthMethod::Session => self.require_reauthentication(actor, action, &actor.name).await,
             _ => {
                 Err(Problem::new(ProblemKind::Forbidden, "Account settings can only be changed in the browser").into())
             }
@@ -317,8 +323,8 @@ impl Auth {
     }
 }
 
-async fn new_codes(tx: &mut Tx, user: &UserId) -> Result<RecoveryCodes, CoreError> {
-    let codes: Vec<String> = (0..RECOVERY_CODES).map(|_| random::code()).collect();
+async fn replace_recovery_codes(tx: &mut Tx, user: &UserId) -> Result<RecoveryCodes, CoreError> {
+    let codes: Vec<String> = (0..RECOVERY_CODE_COUNT).map(|_| random::code()).collect();
     let hashes: Vec<String> = codes.iter().map(|code| random::code_hash(code)).collect();
     tx.set_recovery_codes(user, &hashes).await?;
     Ok(RecoveryCodes { codes })

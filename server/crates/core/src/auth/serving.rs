@@ -4,17 +4,17 @@ use crate::{
     auth::Auth,
     permit::{Permit, act},
 };
-use quorate_domain::serving::Serving;
+use quorate_domain::serving::ServingInfo;
 use std::sync::PoisonError;
 
 impl Auth {
     /// Notes how it is served from now on.
-    pub fn note_serving(&self, serving: Serving) {
+    pub fn set_serving(&self, serving: ServingInfo) {
         *self.serving.write().unwrap_or_else(PoisonError::into_inner) = serving;
     }
 
     /// How it is served.
-    pub fn serving(&self, _permit: &Permit<act::ViewClusters>) -> Serving {
+    pub fn serving(&self, _permit: &Permit<act::ViewClusters>) -> ServingInfo {
         self.serving.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

@@ -4,14 +4,14 @@
 
 mod list;
 
-pub use list::browser_words;
+pub use list::describe_user_agent;
 
 use crate::{
-    actor::{Actor, Via},
+    actor::{Actor, AuthMethod},
     audit::AuditDraft,
     auth::{
         Auth,
-        users::{KnownBrowser, throttle::Tries},
+        users::{KnownBrowser, throttle::Attempt},
     },
     error::CoreError,
     jobs::Jobs,
@@ -26,7 +26,7 @@ use std::time::Duration;
 pub const REAUTHENTICATION_MILLIS: i64 = 5 * 60 * 1000;
 
 /// How often sessions that have run out are dropped.
-const SWEEP_EVERY: Duration = Duration::from_secs(5 * 60);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// Who just proved to be whom; the server puts it into a fresh session.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct LoggedIn {
 /// Who proved the password, and still has to show a second factor or to make one. The server keeps it apart from sessions: it
 /// is good for that one step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Halfway {
+pub struct PendingLogin {
     /// The user.
     pub user: UserId,
     /// It ends when the user's epoch moves on from this.
@@ -52,40 +52,40 @@ pub struct Halfway {
 }
 
 /// How long somebody may take for the second step.
-pub const HALFWAY_MILLIS: i64 = 10 * 60 * 1000;
+pub const PENDING_LOGIN_TTL_MILLIS: i64 = 10 * 60 * 1000;
 
 /// Where a login stands once the password was right.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Entered {
+pub enum LoginOutcome {
     /// All was proved.
-    In(LoggedIn),
+    Complete(LoggedIn),
     /// The second factor is missing.
-    Halfway(Halfway),
+    Pending(PendingLogin),
 }
 
 /// How somebody proved who they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ProvedBy {
+pub(crate) enum LoginMethod {
     /// By a password, or a code in its place.
     Password,
     /// By a provider, which asks for what it wants: a second factor that was set up here is asked for, none has to be made.
     Provider,
 }
 
-impl Entered {
+impl LoginOutcome {
     /// What the page does next.
     pub fn step(&self) -> LoginStep {
         match self {
-            Entered::In(_) => LoginStep::Done,
-            Entered::Halfway(Halfway { enrol: true, .. }) => LoginStep::Enrol,
-            Entered::Halfway(_) => LoginStep::Code,
+            LoginOutcome::Complete(_) => LoginStep::Done,
+            LoginOutcome::Pending(PendingLogin { enrol: true, .. }) => LoginStep::Enrol,
+            LoginOutcome::Pending(_) => LoginStep::Code,
         }
     }
 }
 
 impl Auth {
     pub(crate) fn start_session_expiry_job(&self, jobs: &Jobs) {
-        jobs.every("session_expiry", SWEEP_EVERY, self, |service| async move { service.sweep_sessions().await });
+        jobs.every("session_expiry", SWEEP_INTERVAL, self, |service| async move { service.sweep_sessions().await });
     }
 
     /// Checks a name and a password. Both outcomes are audit rows. Tries out of a browser that this user was logged in with before are
@@ -101,79 +101,82 @@ impl Auth {
         password: SecretString,
         source: &str,
         browser: Option<&KnownBrowser>,
-    ) -> Result<Entered, CoreError> {
+    ) -> Result<LoginOutcome, CoreError> {
         let row = self.store.user_by_name(name).await?;
-        let browser = browser.filter(|known| row.as_ref().is_some_and(|row| known.is_of(row)));
-        let tries = match browser {
-            Some(known) => Tries::Known { browser: &known.id },
-            None => Tries::Stranger { name, source },
+        let browser = browser.filter(|known| row.as_ref().is_some_and(|row| known.belongs_to(row)));
+        let attempt = match browser {
+            Some(known) => Attempt::KnownBrowser { browser: &known.id },
+            None => Attempt::Unauthenticated { name, source },
         };
-        self.begin_try_of(tries, row.as_ref().map(|row| &row.id)).await?;
-        let turn = if browser.is_none() {
+        self.count_attempt_for_user(attempt, row.as_ref().map(|row| &row.id)).await?;
+        let slot = if browser.is_none() {
             // Who is sent away before the password was looked at has not tried.
-            let turn = self.login.limiter.pass(source).await;
-            Some(turn.inspect_err(|_| self.login.throttle.take_back(tries))?)
+            let slot = self.login.limiter.acquire(source).await;
+            Some(slot.inspect_err(|_| self.login.throttle.refund(attempt))?)
         } else {
             None
         };
         let hash = row.as_ref().and_then(|row| row.password_hash.as_deref());
-        let right = self.login.passwords.verify(hash, &password, turn).await?;
+        let is_correct = self.login.passwords.verify(hash, &password, slot).await?;
         let row = match row {
-            Some(row) if right && row.may_log_in() => row,
+            Some(row) if is_correct && row.may_log_in() => row,
             known => {
-                let failed = |who| AuditDraft::of(who, source, "session.login", who).outcome(AuditOutcome::Failed);
+                let failure_record = |user_name| {
+                    AuditDraft::by_name(user_name, source, "session.login", user_name).outcome(AuditOutcome::Failed)
+                };
                 match known {
-                    Some(row) => self.audit.record(failed(&row.name)).await?,
+                    Some(row) => self.audit.record(failure_record(&row.name)).await?,
                     // The name typed is not written: people type their password into the wrong field.
-                    None => self.audit.record_of_nobody(failed("an unknown name")).await?,
+                    None => self.audit.record_unauthenticated(failure_record("an unknown name")).await?,
                 }
                 return Err(Problem::new(ProblemKind::Unauthenticated, "Incorrect user name or password").into());
             }
         };
-        self.login.throttle.succeeded(tries);
-        if !self.password_opens(row.role).await? {
-            let draft = AuditDraft::of(&row.name, source, "session.login", &row.name).outcome(AuditOutcome::Failed);
+        self.login.throttle.succeeded(attempt);
+        if !self.is_password_login_allowed(row.role).await? {
+            let draft =
+                AuditDraft::by_name(&row.name, source, "session.login", &row.name).outcome(AuditOutcome::Failed);
             self.audit.record(draft.detail("password login is restricted to admins")).await?;
             let title = "Only admins can log in with a password";
             return Err(Problem::new(ProblemKind::Forbidden, title).with_detail("Log in with single sign-on.").into());
         }
-        let entered = self.entered(&row, ProvedBy::Password).await?;
-        match entered {
-            Entered::In(_) => self.note_login(&row, source, "").await?,
+        let outcome = self.login_outcome(&row, LoginMethod::Password).await?;
+        match outcome {
+            LoginOutcome::Complete(_) => self.record_login(&row, source, "").await?,
             // Also when nothing follows: whoever has somebody's password shows here.
-            Entered::Halfway(_) => {
-                let draft = AuditDraft::of(&row.name, source, "session.password", &row.name);
+            LoginOutcome::Pending(_) => {
+                let draft = AuditDraft::by_name(&row.name, source, "session.password", &row.name);
                 self.audit.record(draft.detail("password correct; two-factor authentication required")).await?;
             }
         }
-        Ok(entered)
+        Ok(outcome)
     }
 
     /// Where a login stands of `row`, who just proved to be that user. All ways to log in lead through here.
     ///
     /// # Errors
     /// `Unauthenticated` for whoever may not log in.
-    pub(crate) async fn entered(&self, row: &UserRow, by: ProvedBy) -> Result<Entered, CoreError> {
+    pub(crate) async fn login_outcome(&self, row: &UserRow, method: LoginMethod) -> Result<LoginOutcome, CoreError> {
         if !row.may_log_in() {
             return Err(Problem::new(ProblemKind::Unauthenticated, "This user cannot log in").into());
         }
         let (user, auth_epoch) = (row.id.clone(), row.auth_epoch);
-        let has = self.has_second_factor(&row.id).await?;
-        let enrol = !has
-            && by == ProvedBy::Password
-            && self.policy().await?.second_factor.includes(&self.rights_of(row).await?);
-        if has || enrol {
-            return Ok(Entered::Halfway(Halfway { user, auth_epoch, at: self.clock.now(), enrol }));
+        let is_enrolled = self.has_second_factor(&row.id).await?;
+        let enrol = !is_enrolled
+            && method == LoginMethod::Password
+            && self.load_login_policy().await?.second_factor.applies_to(&self.rights_of(row).await?);
+        if is_enrolled || enrol {
+            return Ok(LoginOutcome::Pending(PendingLogin { user, auth_epoch, at: self.clock.now(), enrol }));
         }
-        Ok(Entered::In(LoggedIn { user, auth_epoch }))
+        Ok(LoginOutcome::Complete(LoggedIn { user, auth_epoch }))
     }
 
     /// Writes that somebody is in; `how` says what was shown beside the password.
-    pub(crate) async fn note_login(&self, row: &UserRow, source: &str, how: &str) -> Result<(), CoreError> {
+    pub(crate) async fn record_login(&self, row: &UserRow, source: &str, detail: &str) -> Result<(), CoreError> {
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
         tx.set_last_login(&row.id, now).await?;
-        AuditDraft::of(&row.name, source, "session.login", &row.name).detail(how).write(&mut tx, now).await?;
+        AuditDraft::by_name(&row.name, source, "session.login", &row.name).detail(detail).write(&mut tx, now).await?;
         tx.commit().await?;
         Ok(())
     }
@@ -202,11 +205,11 @@ impl Auth {
         let Some(row) = row else { return Ok(None) };
         Ok(Some(Actor {
             rights: self.rights_of(&row).await?,
-            second_factor: self.has_second_factor(&row.id).await?,
-            password: row.password_hash.is_some(),
+            has_second_factor: self.has_second_factor(&row.id).await?,
+            has_password: row.password_hash.is_some(),
             user: row.id,
             name: row.name,
-            via: Via::Session,
+            auth_method: AuthMethod::Session,
             source: source.to_owned(),
             reauthenticated_until: reauthenticated_until.filter(|until| *until > self.clock.now()),
         }))
@@ -223,8 +226,9 @@ impl Auth {
         password: SecretString,
         code: Option<SecretString>,
     ) -> Result<Timestamp, CoreError> {
-        let (_, how) = self.prove_anew(actor, &password, code, "session.reauthenticate", "password").await?;
-        self.audit.record(AuditDraft::by(actor, "session.reauthenticate", &actor.name).detail(how)).await?;
+        let (_, code_kind) =
+            self.verify_credentials(actor, &password, code, "session.reauthenticate", "password").await?;
+        self.audit.record(AuditDraft::by(actor, "session.reauthenticate", &actor.name).detail(code_kind)).await?;
         Ok(self.clock.now().plus_millis(REAUTHENTICATION_MILLIS))
     }
 
@@ -234,11 +238,11 @@ impl Auth {
     /// # Errors
     /// `Throttled`, or `Invalid` at `password` or `code`.
     pub async fn reauthenticate_by_code(&self, actor: &Actor, code: &SecretString) -> Result<Timestamp, CoreError> {
-        if actor.password {
+        if actor.has_password {
             return Err(Problem::field("password", "Enter your password as well").into());
         }
         let draft = || AuditDraft::by(actor, "session.reauthenticate", &actor.name);
-        self.prove_code((&actor.user, &actor.name), code, draft()).await?;
+        self.verify_code((&actor.user, &actor.name), code, draft()).await?;
         self.audit.record(draft().detail("with a code")).await?;
         Ok(self.clock.now().plus_millis(REAUTHENTICATION_MILLIS))
     }
@@ -248,7 +252,7 @@ impl Auth {
     ///
     /// # Errors
     /// `Throttled`, or `Invalid` at `field` or `code`.
-    pub(crate) async fn prove_anew(
+    pub(crate) async fn verify_credentials(
         &self,
         actor: &Actor,
         password: &SecretString,
@@ -256,18 +260,18 @@ impl Auth {
         action: &str,
         field: &str,
     ) -> Result<(UserRow, &'static str), CoreError> {
-        let row = self.prove_password(actor, password, action, field).await?;
+        let row = self.verify_password(actor, password, action, field).await?;
         if !self.has_second_factor(&actor.user).await? {
             return Ok((row, ""));
         }
         let code = code.ok_or_else(|| Problem::field("code", "Enter a two-factor authentication code as well"))?;
-        let failed = AuditDraft::by(actor, action, &actor.name);
-        Ok((row, self.prove_code((&actor.user, &actor.name), &code, failed).await?))
+        let failure_record = AuditDraft::by(actor, action, &actor.name);
+        Ok((row, self.verify_code((&actor.user, &actor.name), &code, failure_record).await?))
     }
 
     /// Counts a try.
-    pub(crate) fn begin_try(&self, tries: Tries<'_>) -> Result<(), CoreError> {
-        self.login.throttle.begin(tries, self.clock.now()).map_err(|seconds| {
+    pub(crate) fn count_attempt(&self, attempt: Attempt<'_>) -> Result<(), CoreError> {
+        self.login.throttle.count(attempt, self.clock.now()).map_err(|seconds| {
             Problem::new(
                 ProblemKind::Throttled,
                 format!("Too many attempts; try again in {seconds} second{}", if seconds == 1 { "" } else { "s" }),
@@ -291,7 +295,7 @@ impl Auth {
     /// # Errors
     /// The storage failed.
     pub async fn listed_session(&self, id: &SessionId) -> Result<Option<Vec<u8>>, CoreError> {
-        Ok(self.store.listed_session(id, self.clock.now()).await?)
+        Ok(self.store.session_data_by_public_id(id, self.clock.now()).await?)
     }
 
     /// Keeps a new session.
@@ -320,11 +324,11 @@ impl Auth {
     ///
     /// # Errors
     /// The storage failed.
-    pub async fn renew_session(&self, before: &str, row: &SessionRow) -> Result<bool, CoreError> {
+    pub async fn renew_session(&self, old_id: &str, row: &SessionRow) -> Result<bool, CoreError> {
         let mut tx = self.store.begin().await?;
-        let goes_on = tx.renew_session(before, row).await?;
+        let renewed = tx.renew_session(old_id, row).await?;
         tx.commit().await?;
-        Ok(goes_on)
+        Ok(renewed)
     }
 
     /// Ends a session.

@@ -5,7 +5,7 @@ use crate::{
     audit::AuditDraft,
     auth::{
         Auth,
-        sessions::{Entered, LoggedIn, ProvedBy},
+        sessions::{LoggedIn, LoginMethod, LoginOutcome},
         users::passwords,
     },
     error::CoreError,
@@ -20,7 +20,7 @@ use quorate_store::{CodePurpose, CodeRow, Tx, UserRow};
 use secrecy::{ExposeSecret, SecretString};
 
 /// How long a code is good.
-pub const CODE_MILLIS: i64 = 30 * 60 * 1000;
+pub const CODE_TTL_MILLIS: i64 = 30 * 60 * 1000;
 
 impl Auth {
     /// Whether nobody can log in yet because there is no person at all.
@@ -28,7 +28,7 @@ impl Auth {
     /// # Errors
     /// The storage failed.
     pub async fn setup_needed(&self) -> Result<bool, CoreError> {
-        Ok(no_person(&self.store.users().await?))
+        Ok(has_no_login_user(&self.store.users().await?))
     }
 
     /// A fresh set-up code, which replaces the one before; none once there is a person.
@@ -37,7 +37,7 @@ impl Auth {
     /// The storage failed.
     pub async fn issue_setup_code(&self) -> Result<Option<OneTimeCode>, CoreError> {
         let mut tx = self.store.begin().await?;
-        if !no_person(&tx.users().await?) {
+        if !has_no_login_user(&tx.users().await?) {
             return Ok(None);
         }
         tx.delete_codes_for_setup().await?;
@@ -58,23 +58,23 @@ impl Auth {
         password: SecretString,
         source: &str,
     ) -> Result<LoggedIn, CoreError> {
-        check_user_name(name).map_err(|why| Problem::field("name", why))?;
+        check_user_name(name).map_err(|reason| Problem::field("name", reason))?;
         passwords::check_new(name, &password)?;
-        let turn = self.login.limiter.pass(source).await?;
-        let hash = self.login.passwords.hash(&password, Some(turn)).await?;
+        let slot = self.login.limiter.acquire(source).await?;
+        let hash = self.login.passwords.hash(&password, Some(slot)).await?;
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
         if tx.redeem_code(&random::code_hash(code.expose_secret()), CodePurpose::Setup, now).await?.is_none() {
             drop(tx);
-            return Err(self.refuse_code("setup.redeem", source).await?);
+            return Err(self.reject_code("setup.redeem", source).await?);
         }
-        if !no_person(&tx.users().await?) {
+        if !has_no_login_user(&tx.users().await?) {
             return Err(CoreError::conflict("The console is already set up; log in instead"));
         }
         let mut user = self.new_user(name, Role::Admin, UserState::Active, Some(hash));
         user.last_login = Some(now);
         tx.insert_user(&user).await?;
-        AuditDraft::of(name, source, "setup.redeem", name).detail("first admin").write(&mut tx, now).await?;
+        AuditDraft::by_name(name, source, "setup.redeem", name).detail("first admin").write(&mut tx, now).await?;
         tx.commit().await?;
         Ok(LoggedIn { user: user.id, auth_epoch: user.auth_epoch })
     }
@@ -89,42 +89,42 @@ impl Auth {
         code: &SecretString,
         password: SecretString,
         source: &str,
-    ) -> Result<Entered, CoreError> {
+    ) -> Result<LoginOutcome, CoreError> {
         passwords::check_new("", &password)?;
-        let turn = self.login.limiter.pass(source).await?;
-        let hash = self.login.passwords.hash(&password, Some(turn)).await?;
+        let slot = self.login.limiter.acquire(source).await?;
+        let hash = self.login.passwords.hash(&password, Some(slot)).await?;
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
         let redeemed = tx.redeem_code(&random::code_hash(code.expose_secret()), CodePurpose::Invite, now).await?;
         let invited = match redeemed.and_then(|row| row.user) {
             Some(id) => {
-                let invited = |row: &UserRow| row.kind.logs_in() && row.state == UserState::Invited;
+                let invited = |row: &UserRow| row.kind.can_log_in() && row.state == UserState::Invited;
                 tx.user(&id).await?.filter(invited)
             }
             None => None,
         };
         let Some(user) = invited else {
             drop(tx);
-            return Err(self.refuse_code("invite.redeem", source).await?);
+            return Err(self.reject_code("invite.redeem", source).await?);
         };
         passwords::check_new(&user.name, &password)?;
-        if !self.password_opens(user.role).await? {
+        if !self.is_password_login_allowed(user.role).await? {
             let title = "This invitation cannot be used, because only admins can log in with a password";
-            let how = "Log in with single sign-on. If a user with your name already exists, ask an admin to withdraw the \
+            let advice = "Log in with single sign-on. If a user with your name already exists, ask an admin to withdraw the \
              invitation.";
-            return Err(Problem::new(ProblemKind::Forbidden, title).with_detail(how).into());
+            return Err(Problem::new(ProblemKind::Forbidden, title).with_detail(advice).into());
         }
         tx.set_user_password(&user.id, Some(&hash)).await?;
         let auth_epoch = tx.set_user_state(&user.id, UserState::Active).await?;
-        AuditDraft::of(&user.name, source, "invite.redeem", &user.name).write(&mut tx, now).await?;
+        AuditDraft::by_name(&user.name, source, "invite.redeem", &user.name).write(&mut tx, now).await?;
         tx.commit().await?;
         // A code in place of the password is no second factor.
         let row = UserRow { auth_epoch, state: UserState::Active, ..user };
-        let entered = self.entered(&row, ProvedBy::Password).await?;
-        if let Entered::In(_) = entered {
-            self.note_login(&row, source, "by invitation").await?;
+        let outcome = self.login_outcome(&row, LoginMethod::Password).await?;
+        if let LoginOutcome::Complete(_) = outcome {
+            self.record_login(&row, source, "by invitation").await?;
         }
-        Ok(entered)
+        Ok(outcome)
     }
 
     /// An invite code for `user`, which replaces those before.
@@ -140,19 +140,21 @@ impl Auth {
         user: Option<UserId>,
     ) -> Result<OneTimeCode, CoreError> {
         let code = random::code();
-        let expires_at = self.clock.now().plus_millis(CODE_MILLIS);
+        let expires_at = self.clock.now().plus_millis(CODE_TTL_MILLIS);
         tx.insert_code(&CodeRow { hash: random::code_hash(&code), purpose, user, expires_at }).await?;
         Ok(OneTimeCode { code, expires_at })
     }
 
-    async fn refuse_code(&self, action: &str, source: &str) -> Result<CoreError, CoreError> {
-        self.audit.record_of_nobody(AuditDraft::of("nobody", source, action, "").outcome(AuditOutcome::Failed)).await?;
-        let why = "The code is incorrect, was already used, or is older than 30 minutes";
-        Ok(Problem::field("code", why).into())
+    async fn reject_code(&self, action: &str, source: &str) -> Result<CoreError, CoreError> {
+        self.audit
+            .record_unauthenticated(AuditDraft::by_name("nobody", source, action, "").outcome(AuditOutcome::Failed))
+            .await?;
+        let reason = "The code is incorrect, was already used, or is older than 30 minutes";
+        Ok(Problem::field("code", reason).into())
     }
 }
 
 /// A service user cannot be the one who sets the console up.
-fn no_person(users: &[UserRow]) -> bool {
-    !users.iter().any(|user| user.kind.logs_in())
+fn has_no_login_user(users: &[UserRow]) -> bool {
+    !users.iter().any(|user| user.kind.can_log_in())
 }

@@ -2,7 +2,7 @@
 //! when it expires, is revoked or its owner is disabled. The first use after that is audited.
 
 use crate::{
-    actor::{Actor, Via, token_label},
+    actor::{Actor, AuthMethod, token_label},
     audit::AuditDraft,
     auth::Auth,
     error::CoreError,
@@ -15,7 +15,7 @@ use quorate_domain::{
     audit::AuditOutcome,
     names,
     problem::FieldError,
-    tokens::{CLUSTERS_MAX, CreateToken, TokenExpiry, TokenSummary},
+    tokens::{CreateToken, MAX_CLUSTERS_PER_TOKEN, TokenExpiry, TokenSummary},
     users::{UserKind, UserState},
 };
 use quorate_store::{TokenRow, UserRow};
@@ -24,27 +24,27 @@ use secrecy::SecretString;
 /// What every token starts with, so that scanners of repositories recognise one.
 pub const PREFIX: &str = "quorate_";
 /// The time of last use is written at most this often.
-const USE_GRAIN_MILLIS: u64 = 60_000;
+const LAST_USED_INTERVAL_MILLIS: u64 = 60_000;
 
 /// Who makes a token, as far as it matters to the token.
 #[derive(Clone, Copy)]
-struct Maker<'a> {
+struct TokenCreator<'a> {
     actor: &'a Actor,
     /// The strongest role that it may hand on.
-    most: Role,
+    max_role: Role,
     /// Whether it is the command line.
-    cli: bool,
+    is_cli: bool,
 }
 
 /// Why a token that was there once is none now.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Dead {
+pub(crate) enum InactiveReason {
     Expired(Timestamp),
     Revoked,
     OwnerDisabled,
 }
 
-impl Dead {
+impl InactiveReason {
     pub(crate) fn of(token: &TokenRow, owner: &UserRow, now: Timestamp) -> Option<Self> {
         match token.expires_at {
             _ if token.revoked_at.is_some() => Some(Self::Revoked),
@@ -55,7 +55,7 @@ impl Dead {
     }
 
     /// The word that is kept of a use.
-    fn word(self) -> &'static str {
+    fn as_str(self) -> &'static str {
         match self {
             Self::Expired(_) => "expired",
             Self::Revoked => "revoked",
@@ -77,25 +77,25 @@ impl Dead {
 }
 
 /// A token that was sent: whose it is, and why it is dead, if it is.
-struct Sent {
+struct PresentedToken {
     token: TokenRow,
     owner: UserRow,
-    dead: Option<Dead>,
+    inactive: Option<InactiveReason>,
 }
 
 impl Auth {
     /// The person who stands behind an actor: behind a program, whoever made its token. None for the console's own machine, and for
     /// what that made a token for.
-    pub(crate) async fn person_behind(&self, actor: &Actor) -> Result<Option<UserId>, CoreError> {
-        match &actor.via {
-            Via::Cli => Ok(None),
-            Via::Session => Ok(Some(actor.user.clone())),
-            Via::Token { id, .. } => self.person_of(id).await,
+    pub(crate) async fn responsible_user(&self, actor: &Actor) -> Result<Option<UserId>, CoreError> {
+        match &actor.auth_method {
+            AuthMethod::Cli => Ok(None),
+            AuthMethod::Session => Ok(Some(actor.user.clone())),
+            AuthMethod::Token { id, .. } => self.responsible_user_of_token(id).await,
         }
     }
 
-    pub(crate) async fn person_of(&self, token: &TokenId) -> Result<Option<UserId>, CoreError> {
-        Ok(self.store.token(token).await?.and_then(|token| token.person))
+    pub(crate) async fn responsible_user_of_token(&self, token: &TokenId) -> Result<Option<UserId>, CoreError> {
+        Ok(self.store.token(token).await?.and_then(|token| token.responsible_user))
     }
 
     /// The actor's own tokens; an admin sees everybody's.
@@ -104,18 +104,18 @@ impl Auth {
     /// The storage failed.
     pub async fn tokens(&self, permit: &Permit<act::ManageOwnTokens>) -> Result<Vec<TokenSummary>, CoreError> {
         let actor = permit.actor();
-        let all = actor.rights.allows(Action::ManageUsers, &Scope::Global);
+        let sees_all = actor.rights.allows(Action::ManageUsers, &Scope::Global);
         let users = self.store.users().await?;
         let rows = self.store.tokens().await?.into_iter();
-        let live = rows.filter(|row| row.revoked_at.is_none() && (all || row.owner == actor.user));
-        Ok(live.filter_map(|row| summary(row, &users)).collect())
+        let visible = rows.filter(|row| row.revoked_at.is_none() && (sees_all || row.owner == actor.user));
+        Ok(visible.filter_map(|row| summary(row, &users)).collect())
     }
 
     /// The service users whose tokens the actor may make, by name; none for whoever is no admin.
     ///
     /// # Errors
     /// The storage failed.
-    pub async fn service_users_to_equip(
+    pub async fn service_accounts_for_tokens(
         &self,
         permit: &Permit<act::ManageOwnTokens>,
     ) -> Result<Vec<(UserId, String)>, CoreError> {
@@ -136,21 +136,21 @@ impl Auth {
     pub async fn create_token(
         &self,
         permit: &Permit<act::ManageOwnTokens>,
-        wanted: CreateToken,
+        request: CreateToken,
     ) -> Result<(TokenSummary, SecretString), CoreError> {
         let actor = permit.actor();
-        let owner = self.owner_of_new(actor, wanted.owner.as_ref()).await?;
-        if wanted.destructive {
-            self.check_dangerous(actor, &format!("destructive token {}", wanted.name)).await?;
-        } else if wanted.role > Role::Viewer
-            || wanted.expires == TokenExpiry::Never
-            || self.rights_of(&owner).await?.writes_as_viewer()
+        let owner = self.resolve_token_owner(actor, request.owner.as_ref()).await?;
+        if request.destructive {
+            self.check_dangerous(actor, &format!("destructive token {}", request.name)).await?;
+        } else if request.role > Role::Viewer
+            || request.expires == TokenExpiry::Never
+            || self.rights_of(&owner).await?.can_write_as_viewer()
         {
-            self.check_person(actor, "token.create", &wanted.name).await?;
+            self.require_reauthentication(actor, "token.create", &request.name).await?;
         }
         // A token that makes a token hands on at most what it has itself.
-        let maker = Maker { actor, most: actor.rights.most(), cli: false };
-        self.mint(maker, owner, wanted).await
+        let creator = TokenCreator { actor, max_role: actor.rights.highest_role(), is_cli: false };
+        self.issue_token(creator, owner, request).await
     }
 
     /// The command line's way: for `owner`, or for the oldest person whose role is enough. Such a token may also manage
@@ -161,24 +161,25 @@ impl Auth {
     pub async fn create_token_for(
         &self,
         owner: Option<&str>,
-        wanted: CreateToken,
+        request: CreateToken,
     ) -> Result<(TokenSummary, SecretString), CoreError> {
-        let role = wanted.role;
+        let role = request.role;
         let mut users = self.store.users().await?;
         users.retain(|user| user.state == UserState::Active);
         users.sort_by_key(|user| user.created_at);
-        let found = match owner {
+        let owner_row = match owner {
             Some(owner) => users.into_iter().find(|user| user.name.eq_ignore_ascii_case(owner)),
             None => users.into_iter().find(|user| user.kind == UserKind::Person && user.role >= role),
         };
-        let found = found.ok_or_else(|| match owner {
+        let owner_row = owner_row.ok_or_else(|| match owner {
             Some(owner) => CoreError::not_found("active user", owner),
             None => CoreError::from(
                 Problem::field("role", format!("There is no active user with the role {role} to own the token"))
                     .with_detail("Create a user with `quorate user add`."),
             ),
         })?;
-        self.mint(Maker { actor: &Actor::cli(), most: Role::Admin, cli: true }, found, wanted).await
+        self.issue_token(TokenCreator { actor: &Actor::cli(), max_role: Role::Admin, is_cli: true }, owner_row, request)
+            .await
     }
 
     /// Ends a token: one's own, or as an admin anybody's.
@@ -202,53 +203,54 @@ impl Auth {
     /// The storage failed.
     pub async fn actor_for_token(&self, token: &str, source: &str) -> Result<Result<Actor, Problem>, CoreError> {
         let unknown = || Problem::new(ProblemKind::Unauthenticated, "Invalid API token");
-        let Some(sent) = self.sent_token(token).await? else { return Ok(Err(unknown())) };
-        if let Some(dead) = sent.dead {
-            self.note_refusal(&sent, dead, source).await;
-            return Ok(Err(dead.problem(&sent.token)));
+        let Some(presented) = self.look_up_token(token).await? else { return Ok(Err(unknown())) };
+        if let Some(inactive) = presented.inactive {
+            self.record_token_rejection(&presented, inactive, source).await;
+            return Ok(Err(inactive.problem(&presented.token)));
         }
         let now = self.clock.now();
-        let known = sent.token.last_used.is_some_and(|used| now.since(used) < USE_GRAIN_MILLIS);
-        if !known || !sent.token.refused.is_empty() {
-            self.note_use(&sent.token.id, source).await;
+        let recently_recorded =
+            presented.token.last_used.is_some_and(|used| now.since(used) < LAST_USED_INTERVAL_MILLIS);
+        if !recently_recorded || !presented.token.last_rejection.is_empty() {
+            self.record_token_use(&presented.token.id, source).await;
         }
-        Ok(Ok(self.token_actor(sent, source).await?))
+        Ok(Ok(self.token_actor(presented, source).await?))
     }
 
     /// What ended what was opened with a token as `then`: none while the token stands for the same. It is no use of the token.
     ///
     /// # Errors
     /// The storage failed.
-    pub async fn token_changed(&self, token: &str, then: &Actor) -> Result<Option<String>, CoreError> {
-        let Some(sent) = self.sent_token(token).await? else {
+    pub async fn token_changed(&self, token: &str, original: &Actor) -> Result<Option<String>, CoreError> {
+        let Some(presented) = self.look_up_token(token).await? else {
             return Ok(Some("The token no longer exists".to_owned()));
         };
-        if let Some(dead) = sent.dead {
-            return Ok(Some(dead.problem(&sent.token).title));
+        if let Some(inactive) = presented.inactive {
+            return Ok(Some(inactive.problem(&presented.token).title));
         }
-        let now = self.token_actor(sent, &then.source).await?;
-        Ok((now.rights != then.rights).then(|| "The token's permissions changed. Reconnect.".to_owned()))
+        let current = self.token_actor(presented, &original.source).await?;
+        Ok((current.rights != original.rights).then(|| "The token's permissions changed. Reconnect.".to_owned()))
     }
 
-    async fn sent_token(&self, token: &str) -> Result<Option<Sent>, CoreError> {
+    async fn look_up_token(&self, token: &str) -> Result<Option<PresentedToken>, CoreError> {
         if !token.starts_with(PREFIX) || token.len() > 100 {
             return Ok(None);
         }
         let Some(token) = self.store.token_by_hash(&random::sha256_hex(token)).await? else { return Ok(None) };
         let Some(owner) = self.store.user(&token.owner).await? else { return Ok(None) };
-        let dead = Dead::of(&token, &owner, self.clock.now());
-        Ok(Some(Sent { token, owner, dead }))
+        let inactive = InactiveReason::of(&token, &owner, self.clock.now());
+        Ok(Some(PresentedToken { token, owner, inactive }))
     }
 
-    async fn token_actor(&self, sent: Sent, source: &str) -> Result<Actor, CoreError> {
-        let Sent { token: row, owner, .. } = sent;
+    async fn token_actor(&self, presented: PresentedToken, source: &str) -> Result<Actor, CoreError> {
+        let PresentedToken { token: row, owner, .. } = presented;
         Ok(Actor {
             rights: Rights { token: Some(row.scope()), ..self.rights_of(&owner).await? },
-            second_factor: false,
-            password: owner.password_hash.is_some(),
+            has_second_factor: false,
+            has_password: owner.password_hash.is_some(),
             user: owner.id,
             name: owner.name,
-            via: Via::Token {
+            auth_method: AuthMethod::Token {
                 id: row.id,
                 name: row.name,
                 destructive: row.destructive,
@@ -261,56 +263,56 @@ impl Auth {
     }
 
     /// Whom a token will belong to that `actor` makes for `wanted`.
-    async fn owner_of_new(&self, actor: &Actor, wanted: Option<&UserId>) -> Result<UserRow, CoreError> {
-        let other = wanted.filter(|user| **user != actor.user);
+    async fn resolve_token_owner(&self, actor: &Actor, requested: Option<&UserId>) -> Result<UserRow, CoreError> {
+        let other = requested.filter(|user| **user != actor.user);
         if other.is_some() && !actor.rights.allows(Action::ManageUsers, &Scope::Global) {
-            let why = "Only admins can create tokens for service accounts";
-            self.audit.record_denial(actor, "token.create", "", why).await;
-            return Err(Problem::new(ProblemKind::Forbidden, why).into());
+            let reason = "Only admins can create tokens for service accounts";
+            self.audit.record_denial(actor, "token.create", "", reason).await;
+            return Err(Problem::new(ProblemKind::Forbidden, reason).into());
         }
         let owner = self.store.user(other.unwrap_or(&actor.user)).await?;
         let owner = owner.ok_or_else(|| Problem::field("owner", "The token's owner must be an existing user"))?;
-        let wrong = match other {
+        let message = match other {
             Some(_) if owner.kind == UserKind::Person => {
                 "You cannot create a token for another person; choose a service account"
             }
             Some(_) if owner.state != UserState::Active => "This service account is disabled; enable it first",
             _ => return Ok(owner),
         };
-        Err(Problem::field("owner", wrong).into())
+        Err(Problem::field("owner", message).into())
     }
 
-    async fn mint(
+    async fn issue_token(
         &self,
-        maker: Maker<'_>,
+        creator: TokenCreator<'_>,
         owner: UserRow,
-        wanted: CreateToken,
+        request: CreateToken,
     ) -> Result<(TokenSummary, SecretString), CoreError> {
-        let CreateToken { name, role, destructive, clusters, expires, owner: _ } = wanted;
-        names::check_name(&name).map_err(|why| Problem::field("name", why))?;
+        let CreateToken { name, role, destructive, clusters, expires, owner: _ } = request;
+        names::check_name(&name).map_err(|reason| Problem::field("name", reason))?;
         let now = self.clock.now();
-        let expires_at = expires.end(now).map_err(|why| Problem::field("expires", why))?;
-        if let Some(most) = maker.actor.ends_at().filter(|most| expires_at.is_none_or(|end| end > *most)) {
-            let why = format!(
+        let expires_at = expires.expires_at(now).map_err(|reason| Problem::field("expires", reason))?;
+        if let Some(limit) = creator.actor.expires_at().filter(|limit| expires_at.is_none_or(|end| end > *limit)) {
+            let reason = format!(
                 "The new token must not outlive the token that creates it, which expires on {}",
-                most.to_utc_text()
+                limit.to_utc_text()
             );
-            return Err(Problem::field("expires", why).into());
+            return Err(Problem::field("expires", reason).into());
         }
         let rights = self.rights_of(&owner).await?;
-        let names = self.names_of(&clusters, &rights).await?;
+        let names = self.token_cluster_names(&clusters, &rights).await?;
         let scope = TokenScope { role: Role::Admin, clusters: clusters.clone() };
-        let most = Rights { token: Some(scope), ..rights }.most().min(maker.most);
-        if role > most {
-            let there = if clusters.is_empty() { "" } else { " in these clusters" };
-            let why = format!(
-                "The highest role of {}{there} is {most}; a token's role cannot exceed its owner's",
+        let max_role = Rights { token: Some(scope), ..rights }.highest_role().min(creator.max_role);
+        if role > max_role {
+            let suffix = if clusters.is_empty() { "" } else { " in these clusters" };
+            let reason = format!(
+                "The highest role of {}{suffix} is {max_role}; a token's role cannot exceed its owner's",
                 owner.name
             );
-            return Err(Problem::field("role", why).into());
+            return Err(Problem::field("role", reason).into());
         }
         let person =
-            if owner.kind.logs_in() { Some(owner.id.clone()) } else { self.person_behind(maker.actor).await? };
+            if owner.kind.can_log_in() { Some(owner.id.clone()) } else { self.responsible_user(creator.actor).await? };
         let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(random::bytes::<32>()));
         let row = TokenRow {
             id: TokenId::from_random(random::bytes()),
@@ -319,100 +321,112 @@ impl Auth {
             role,
             clusters,
             destructive,
-            cli: maker.cli,
+            cli: creator.is_cli,
             hash: random::sha256_hex(&token),
             created_at: now,
-            made_by: maker.actor.label(),
-            person,
+            created_by: creator.actor.label(),
+            responsible_user: person,
             expires_at,
             last_used: None,
             last_source: String::new(),
             revoked_at: None,
-            refused: String::new(),
+            last_rejection: String::new(),
         };
         let mut tx = self.store.begin().await?;
         tx.insert_token(&row).await?;
-        let detail = created_words(&row, &owner, &names);
-        AuditDraft::by(maker.actor, "token.create", &row.name).detail(&detail).write(&mut tx, now).await?;
+        let detail = describe_token(&row, &owner, &names);
+        AuditDraft::by(creator.actor, "token.create", &row.name).detail(&detail).write(&mut tx, now).await?;
         tx.commit().await?;
         let summary = summary(row, &[owner]).ok_or_else(|| CoreError::internal("the new token has no owner"))?;
         Ok((summary, SecretString::from(token)))
     }
 
     /// The names of the clusters that a token will be for; its owner, who has `rights`, has to see them.
-    async fn names_of(&self, clusters: &[ClusterId], rights: &Rights) -> Result<Vec<String>, CoreError> {
-        if clusters.len() > CLUSTERS_MAX {
-            let why =
-                format!("A token can be limited to at most {CLUSTERS_MAX} clusters; select none to allow all clusters");
-            return Err(Problem::field("clusters", why).into());
+    async fn token_cluster_names(&self, clusters: &[ClusterId], rights: &Rights) -> Result<Vec<String>, CoreError> {
+        if clusters.len() > MAX_CLUSTERS_PER_TOKEN {
+            let reason = format!(
+                "A token can be limited to at most {MAX_CLUSTERS_PER_TOKEN} clusters; select none to allow all clusters"
+            );
+            return Err(Problem::field("clusters", reason).into());
         }
-        let (mut names, mut wrong) = (Vec::new(), Vec::new());
-        for (at, cluster) in clusters.iter().enumerate() {
-            let mut at_cluster = |message| wrong.push(FieldError { field: format!("clusters.{at}"), message });
-            match self.store.cluster(cluster).await?.filter(|_| rights.sees(cluster)) {
-                _ if clusters.iter().take(at).any(|other| other == cluster) => {
-                    at_cluster(format!("The cluster {cluster} is listed twice"));
+        let (mut names, mut errors) = (Vec::new(), Vec::new());
+        for (index, cluster) in clusters.iter().enumerate() {
+            let mut add_error = |message| errors.push(FieldError { field: format!("clusters.{index}"), message });
+            match self.store.cluster(cluster).await?.filter(|_| rights.can_see(cluster)) {
+                _ if clusters.iter().take(index).any(|other| other == cluster) => {
+                    add_error(format!("The cluster {cluster} is listed twice"));
                 }
                 Some(record) => names.push(record.name),
-                None => at_cluster(format!("Cluster {cluster} not found, or not visible to the token's owner")),
+                None => add_error(format!("Cluster {cluster} not found, or not visible to the token's owner")),
             }
         }
-        if wrong.is_empty() { Ok(names) } else { Err(Problem::invalid(wrong).into()) }
+        if errors.is_empty() { Ok(names) } else { Err(Problem::invalid(errors).into()) }
     }
 
     /// Best effort: a full disk must not lock scripts out that only read.
-    async fn note_use(&self, token: &TokenId, source: &str) {
-        let noted = async {
+    async fn record_token_use(&self, token: &TokenId, source: &str) {
+        let write = async {
             let mut tx = self.store.begin().await?;
             tx.set_token_used(token, source, self.clock.now()).await?;
             tx.commit().await
         };
-        if let Err(error) = noted.await {
+        if let Err(error) = write.await {
             tracing::warn!(error = %error, "cannot record the last use of a token");
         }
     }
 
     /// Writes that a dead token was used, the first time after it died: a script that goes on must not fill the trail.
-    async fn note_refusal(&self, sent: &Sent, dead: Dead, source: &str) {
-        let Sent { token, owner, .. } = sent;
-        if token.refused == dead.word() {
+    async fn record_token_rejection(&self, presented: &PresentedToken, inactive: InactiveReason, source: &str) {
+        let PresentedToken { token, owner, .. } = presented;
+        if token.last_rejection == inactive.as_str() {
             return;
         }
-        let noted = async {
+        let write = async {
             let mut tx = self.store.begin().await?;
-            if tx.set_token_refused(&token.id, dead.word()).await? {
-                let draft = AuditDraft::of(&token_label(&token.name, &owner.name), source, "token.use", &token.name);
-                let draft = draft.outcome(AuditOutcome::Denied).detail(&dead.problem(token).title);
+            if tx.set_token_refused(&token.id, inactive.as_str()).await? {
+                let draft =
+                    AuditDraft::by_name(&token_label(&token.name, &owner.name), source, "token.use", &token.name);
+                let draft = draft.outcome(AuditOutcome::Denied).detail(&inactive.problem(token).title);
                 draft.write(&mut tx, self.clock.now()).await?;
             }
             Ok::<_, CoreError>(tx.commit().await?)
         };
-        if let Err(error) = noted.await {
+        if let Err(error) = write.await {
             tracing::warn!(error = %error, "cannot record the use of an inactive token");
         }
     }
 }
 
 /// `operator for ci, only in orders, until 2027-02-27 …, destructive`, as the row of the trail says it.
-fn created_words(token: &TokenRow, owner: &UserRow, clusters: &[String]) -> String {
-    let mut words = format!("{} for {}", token.role, owner.name);
+fn describe_token(token: &TokenRow, owner: &UserRow, clusters: &[String]) -> String {
+    let mut text = format!("{} for {}", token.role, owner.name);
     if !clusters.is_empty() {
-        words.push_str(&format!(", only in {}", clusters.join(" and ")));
+        text.push_str(&format!(", only in {}", clusters.join(" and ")));
     }
     match token.expires_at {
-        Some(end) => words.push_str(&format!(", until {}", end.to_utc_text())),
-        None => words.push_str(", no expiry"),
+        Some(end) => text.push_str(&format!(", until {}", end.to_utc_text())),
+        None => text.push_str(", no expiry"),
     }
     if token.destructive {
-        words.push_str(", destructive");
+        text.push_str(", destructive");
     }
-    words
+    text
 }
 
 fn summary(row: TokenRow, users: &[UserRow]) -> Option<TokenSummary> {
     let owner = users.iter().find(|user| user.id == row.owner)?.name.clone();
     let TokenRow {
-        id, name, role, clusters, destructive, created_at, made_by, expires_at, last_used, last_source, ..
+        id,
+        name,
+        role,
+        clusters,
+        destructive,
+        created_at,
+        created_by: made_by,
+        expires_at,
+        last_used,
+        last_source,
+        ..
     } = row;
     Some(TokenSummary {
         id,
@@ -422,7 +436,7 @@ fn summary(row: TokenRow, users: &[UserRow]) -> Option<TokenSummary> {
         clusters,
         destructive,
         created_at,
-        made_by,
+        created_by: made_by,
         expires_at,
         last_used,
         last_source,

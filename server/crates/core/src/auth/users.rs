@@ -1,37 +1,37 @@
 //! Lists, invites, changes and disables users. Any loss of rights increases `auth_epoch` in the same transaction, which
 //! ends the user's sessions. The last active admin cannot be removed.
 
-mod browsers;
 mod cluster_roles;
-mod common;
+mod common_passwords;
 pub(crate) mod login_limiter;
 pub(crate) mod passwords;
-mod service;
+mod service_accounts;
+mod signed_cookies;
 pub(crate) mod throttle;
 mod unlock;
 
-pub use browsers::{KNOWN_SECONDS, KnownBrowser};
+pub use signed_cookies::{KNOWN_BROWSER_TTL_SECONDS, KnownBrowser};
 
 use crate::{
     actor::Actor,
     audit::AuditDraft,
     auth::{
         Auth,
-        oidc::{Answers, EnrollmentWindows},
-        sessions::{Entered, LoggedIn, ProvedBy},
+        oidc::{EnrollmentWindows, UsedAttempts},
+        sessions::{LoggedIn, LoginMethod, LoginOutcome},
     },
     error::CoreError,
     permit::{Permit, act},
     random,
 };
 use quorate_domain::{
-    ClusterId, ClusterRole, Problem, ProblemKind, Rights, Role, RoleIn, UserId,
+    ClusterId, ClusterRole, Problem, ProblemKind, Rights, Role, RoleAssignment, UserId,
     audit::AuditOutcome,
     users::{OneTimeCode, UserKind, UserState, UserSummary, check_user_name},
 };
 use quorate_store::{Tx, UserRow};
 use secrecy::SecretString;
-use throttle::Tries;
+use throttle::Attempt;
 use tokio::sync::OnceCell;
 
 /// What logging in needs besides the database.
@@ -43,9 +43,9 @@ pub(crate) struct LoginState {
     /// Apart from the others: a provider may say nothing for long, and nobody's password waits for that.
     pub(crate) provider_limiter: login_limiter::LoginLimiter,
     /// What browsers keep is signed with it.
-    pub(crate) browsers: OnceCell<SecretString>,
+    pub(crate) cookie_key: OnceCell<SecretString>,
     /// Answers of a provider that were taken.
-    pub(crate) answers: Answers,
+    pub(crate) used_oidc_attempts: UsedAttempts,
     pub(crate) enrollment_windows: EnrollmentWindows,
 }
 
@@ -57,7 +57,7 @@ impl Auth {
     pub async fn users(&self, _permit: &Permit<act::ViewUsers>) -> Result<Vec<UserSummary>, CoreError> {
         let mut clusters = self.store.all_cluster_roles().await?;
         let factors = self.store.users_with_second_factor().await?;
-        let (tokens, vouched) =
+        let (tokens, sso_users) =
             (self.store.count_tokens(self.clock.now()).await?, self.store.users_with_identity().await?);
         let summary = |row: UserRow| {
             let (clusters, id) = (clusters.remove(&row.id).unwrap_or_default(), row.id.clone());
@@ -65,7 +65,7 @@ impl Auth {
             UserSummary {
                 clusters,
                 second_factor: factors.contains(&id),
-                provider: vouched.contains(&id),
+                provider: sso_users.contains(&id),
                 tokens,
                 ..summary(row)
             }
@@ -83,14 +83,14 @@ impl Auth {
         name: &str,
         role: Role,
     ) -> Result<OneTimeCode, CoreError> {
-        check_user_name(name).map_err(|why| Problem::field("name", why))?;
-        if !self.password_opens(role).await? {
-            let why = "Only admins can log in with a password; other users log in with single sign-on and need no \
+        check_user_name(name).map_err(|reason| Problem::field("name", reason))?;
+        if !self.is_password_login_allowed(role).await? {
+            let reason = "Only admins can log in with a password; other users log in with single sign-on and need no \
                  invitation";
-            return Err(Problem::field("role", why).into());
+            return Err(Problem::field("role", reason).into());
         }
         if role == Role::Admin {
-            self.check_person(permit.actor(), "user.invite", name).await?;
+            self.require_reauthentication(permit.actor(), "user.invite", name).await?;
         }
         let mut tx = self.store.begin().await?;
         let user = self.new_user(name, role, UserState::Invited, None);
@@ -109,14 +109,14 @@ impl Auth {
     /// `NotFound`; `Conflict` for oneself and for the last active admin.
     pub async fn delete_user(&self, permit: &Permit<act::ManageUsers>, user: &UserId) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        let row = user_in(&mut tx, user).await?;
+        let row = load_user(&mut tx, user).await?;
         if row.id == permit.actor().user {
             return Err(CoreError::conflict("You cannot delete your own account; ask another admin"));
         }
-        self.keep_an_admin(&mut tx, &row).await?;
+        self.ensure_not_last_admin(&mut tx, &row).await?;
         tx.delete_user(user).await?;
-        let verb = if row.state == UserState::Invited { "user.withdraw" } else { "user.delete" };
-        AuditDraft::by(permit.actor(), verb, &row.name).write(&mut tx, self.clock.now()).await?;
+        let action = if row.state == UserState::Invited { "user.withdraw" } else { "user.delete" };
+        AuditDraft::by(permit.actor(), action, &row.name).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         Ok(())
     }
@@ -133,10 +133,10 @@ impl Auth {
         permit: &Permit<act::ManageUsers>,
         user: &UserId,
     ) -> Result<OneTimeCode, CoreError> {
-        self.check_person(permit.actor(), "user.reset_password", user.as_str()).await?;
+        self.require_reauthentication(permit.actor(), "user.reset_password", user.as_str()).await?;
         let mut tx = self.store.begin().await?;
-        let row = user_in(&mut tx, user).await?;
-        service::check_person(&row)?;
+        let row = load_user(&mut tx, user).await?;
+        service_accounts::reject_service_account(&row)?;
         if row.id == permit.actor().user {
             return Err(CoreError::conflict("Change your own password under Settings instead"));
         }
@@ -144,14 +144,14 @@ impl Auth {
             let title = format!("{} logs in with single sign-on and has no password", row.name);
             return Err(CoreError::conflict(title));
         }
-        if !self.password_opens(row.role).await? {
+        if !self.is_password_login_allowed(row.role).await? {
             let title = format!("Cannot reset the password of {}: only admins can log in with a password", row.name);
-            let how = "Other users log in with single sign-on. If the provider uses the same user name, delete this \
+            let advice = "Other users log in with single sign-on. If the provider uses the same user name, delete this \
                  account first.";
-            return Err(Problem::new(ProblemKind::Conflict, title).with_detail(how).into());
+            return Err(Problem::new(ProblemKind::Conflict, title).with_detail(advice).into());
         }
         if row.state == UserState::Active {
-            self.keep_an_admin(&mut tx, &row).await?;
+            self.ensure_not_last_admin(&mut tx, &row).await?;
             tx.set_user_state(user, UserState::Invited).await?;
         }
         tx.set_user_password(user, None).await?;
@@ -174,13 +174,13 @@ impl Auth {
         role: Role,
     ) -> Result<UserSummary, CoreError> {
         if role == Role::Admin {
-            self.check_person(permit.actor(), "user.set_role", user.as_str()).await?;
+            self.require_reauthentication(permit.actor(), "user.set_role", user.as_str()).await?;
         }
         let mut tx = self.store.begin().await?;
-        let row = user_in(&mut tx, user).await?;
+        let row = load_user(&mut tx, user).await?;
         if row.role != role {
             if role != Role::Admin {
-                self.keep_an_admin(&mut tx, &row).await?;
+                self.ensure_not_last_admin(&mut tx, &row).await?;
             }
             tx.set_user_role(user, role).await?;
             tx.delete_sessions_of(user).await?;
@@ -204,24 +204,24 @@ impl Auth {
         disabled: bool,
     ) -> Result<UserSummary, CoreError> {
         if !disabled && self.store.user(user).await?.is_some_and(|row| row.role == Role::Admin) {
-            self.check_person(permit.actor(), "user.enable", user.as_str()).await?;
+            self.require_reauthentication(permit.actor(), "user.enable", user.as_str()).await?;
         }
         let mut tx = self.store.begin().await?;
-        let row = user_in(&mut tx, user).await?;
-        let proves = row.password_hash.is_some() || tx.identity_of(user).await?.is_some();
-        let state = match (disabled, proves) {
+        let row = load_user(&mut tx, user).await?;
+        let has_credentials = row.password_hash.is_some() || tx.identity_of(user).await?.is_some();
+        let state = match (disabled, has_credentials) {
             (true, _) => UserState::Disabled,
             (false, false) if row.kind == UserKind::Person => UserState::Invited,
             (false, _) => UserState::Active,
         };
         if row.state != state {
             if disabled {
-                self.keep_an_admin(&mut tx, &row).await?;
+                self.ensure_not_last_admin(&mut tx, &row).await?;
             }
             tx.set_user_state(user, state).await?;
             tx.delete_sessions_of(user).await?;
-            let verb = if disabled { "user.disable" } else { "user.enable" };
-            AuditDraft::by(permit.actor(), verb, &row.name).write(&mut tx, self.clock.now()).await?;
+            let action = if disabled { "user.disable" } else { "user.enable" };
+            AuditDraft::by(permit.actor(), action, &row.name).write(&mut tx, self.clock.now()).await?;
         }
         tx.commit().await?;
         self.user_summary(user).await
@@ -238,24 +238,25 @@ impl Auth {
         current: SecretString,
         code: Option<SecretString>,
         new: SecretString,
-    ) -> Result<Entered, CoreError> {
+    ) -> Result<LoginOutcome, CoreError> {
         passwords::check_new(&actor.name, &new)?;
-        let (row, how) = self.prove_anew(actor, &current, code, "user.change_password", "current").await?;
+        let (row, code_kind) =
+            self.verify_credentials(actor, &current, code, "user.change_password", "current").await?;
         let hash = self.login.passwords.hash(&new, None).await?;
         let mut tx = self.store.begin().await?;
         // Hashing takes a while, in which an admin may have ended all sessions for a reason.
-        if tx.user(&actor.user).await?.is_none_or(|now| now.auth_epoch != row.auth_epoch) {
+        if tx.user(&actor.user).await?.is_none_or(|latest| latest.auth_epoch != row.auth_epoch) {
             return Err(CoreError::conflict("Your account was just modified; log in again"));
         }
         let auth_epoch = tx.set_user_password(&actor.user, Some(&hash)).await?;
         tx.delete_sessions_of(&actor.user).await?;
-        let draft = AuditDraft::by(actor, "user.change_password", &actor.name).detail(how);
+        let draft = AuditDraft::by(actor, "user.change_password", &actor.name).detail(code_kind);
         draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
-        if how.is_empty() {
-            return self.entered(&UserRow { auth_epoch, ..row }, ProvedBy::Password).await;
+        if code_kind.is_empty() {
+            return self.login_outcome(&UserRow { auth_epoch, ..row }, LoginMethod::Password).await;
         }
-        Ok(Entered::In(LoggedIn { user: row.id, auth_epoch }))
+        Ok(LoginOutcome::Complete(LoggedIn { user: row.id, auth_epoch }))
     }
 
     /// The command line's way to make a user who can log in at once.
@@ -263,7 +264,7 @@ impl Auth {
     /// # Errors
     /// `Invalid` name or password, `Conflict` when the name is taken.
     pub async fn add_user(&self, name: &str, role: Role, password: SecretString) -> Result<UserId, CoreError> {
-        check_user_name(name).map_err(|why| Problem::field("name", why))?;
+        check_user_name(name).map_err(|reason| Problem::field("name", reason))?;
         passwords::check_new(name, &password)?;
         let hash = self.login.passwords.hash(&password, None).await?;
         let row = self.new_user(name, role, UserState::Active, Some(hash));
@@ -281,7 +282,7 @@ impl Auth {
     ///
     /// # Errors
     /// `NotFound`.
-    pub async fn user_named(&self, name: &str) -> Result<UserId, CoreError> {
+    pub async fn user_id_by_name(&self, name: &str) -> Result<UserId, CoreError> {
         let row = self.store.user_by_name(name).await?;
         Ok(row.ok_or_else(|| CoreError::not_found("user", name))?.id)
     }
@@ -290,10 +291,10 @@ impl Auth {
     ///
     /// # Errors
     /// `NotFound`.
-    pub async fn cluster_named(&self, name: &str) -> Result<ClusterId, CoreError> {
-        let found = self.store.clusters().await?.into_iter();
-        let mut found = found.filter(|record| record.id.as_str() == name || record.name.eq_ignore_ascii_case(name));
-        Ok(found.next().ok_or_else(|| CoreError::not_found("cluster", name))?.id)
+    pub async fn cluster_id_by_name(&self, name: &str) -> Result<ClusterId, CoreError> {
+        let records = self.store.clusters().await?.into_iter();
+        let mut records = records.filter(|record| record.id.as_str() == name || record.name.eq_ignore_ascii_case(name));
+        Ok(records.next().ok_or_else(|| CoreError::not_found("cluster", name))?.id)
     }
 
     /// The command line's way to give a user another password; all sessions end.
@@ -302,7 +303,7 @@ impl Auth {
     /// `NotFound`; `Invalid` password; `Conflict` for a service user.
     pub async fn set_password(&self, name: &str, password: SecretString) -> Result<(), CoreError> {
         let row = self.store.user_by_name(name).await?.ok_or_else(|| CoreError::not_found("user", name))?;
-        service::check_person(&row)?;
+        service_accounts::reject_service_account(&row)?;
         passwords::check_new(&row.name, &password)?;
         let hash = self.login.passwords.hash(&password, None).await?;
         let mut tx = self.store.begin().await?;
@@ -320,20 +321,20 @@ impl Auth {
     ///
     /// # Errors
     /// `Throttled`, or `Invalid` at `field`.
-    pub(crate) async fn prove_password(
+    pub(crate) async fn verify_password(
         &self,
         actor: &Actor,
         password: &SecretString,
         action: &str,
         field: &str,
     ) -> Result<UserRow, CoreError> {
-        let tries = Tries::Session { name: &actor.name, source: &actor.source };
-        self.begin_try(tries)?;
+        let attempt = Attempt::Session { name: &actor.name, source: &actor.source };
+        self.count_attempt(attempt)?;
         let row = self.store.user(&actor.user).await?;
         let hash = row.as_ref().and_then(|row| row.password_hash.as_deref());
-        let right = self.login.passwords.verify(hash, password, None).await?;
-        if let Some(row) = row.filter(|_| right) {
-            self.login.throttle.succeeded(tries);
+        let is_correct = self.login.passwords.verify(hash, password, None).await?;
+        if let Some(row) = row.filter(|_| is_correct) {
+            self.login.throttle.succeeded(attempt);
             return Ok(row);
         }
         let draft = AuditDraft::by(actor, action, &actor.name).outcome(AuditOutcome::Failed);
@@ -362,7 +363,7 @@ impl Auth {
     pub(crate) async fn rights_of(&self, row: &UserRow) -> Result<Rights, CoreError> {
         let clusters = self.store.cluster_roles(&row.id).await?;
         let key_rules = self.store.key_rules(&row.id).await?;
-        Ok(Rights { clusters, key_rules, ..Rights::of(row.role) })
+        Ok(Rights { clusters, key_rules, ..Rights::from_role(row.role) })
     }
 
     async fn user_summary(&self, user: &UserId) -> Result<UserSummary, CoreError> {
@@ -376,29 +377,29 @@ impl Auth {
 
     /// Refuses to take rights from `row` when nobody else could give them back, or when nobody else is an admin in every cluster
     /// as `row` is. Only admins with a password count: on the day when the provider of single sign-on is down nobody else gets in.
-    pub(crate) async fn keep_an_admin(&self, tx: &mut Tx, row: &UserRow) -> Result<(), CoreError> {
+    pub(crate) async fn ensure_not_last_admin(&self, tx: &mut Tx, row: &UserRow) -> Result<(), CoreError> {
         let active_admin =
             |user: &UserRow| user.role == Role::Admin && user.may_log_in() && user.password_hash.is_some();
         if !active_admin(row) {
             return Ok(());
         }
         let others = tx.users().await?.into_iter().filter(|user| user.id != row.id && active_admin(user));
-        let (mut other, mut whole) = (false, is_narrowed(&tx.cluster_roles(&row.id).await?));
+        let (mut has_other_admin, mut is_covered) = (false, restricts_admin(&tx.cluster_roles(&row.id).await?));
         for user in others {
-            (other, whole) = (true, whole || !is_narrowed(&tx.cluster_roles(&user.id).await?));
+            (has_other_admin, is_covered) = (true, is_covered || !restricts_admin(&tx.cluster_roles(&user.id).await?));
         }
-        let what = match (other, whole) {
+        let description = match (has_other_admin, is_covered) {
             (true, true) => return Ok(()),
             (false, _) => "the only admin who can log in with a password",
             (true, false) => "the only admin of all clusters who can log in with a password",
         };
-        Err(CoreError::conflict(format!("{} is {what}; add another such admin first", row.name)))
+        Err(CoreError::conflict(format!("{} is {description}; add another such admin first", row.name)))
     }
 }
 
 /// Whether an admin with these roles in clusters is less than that somewhere.
-fn is_narrowed(roles: &[RoleIn]) -> bool {
-    roles.iter().any(|of| of.role != ClusterRole::Admin)
+fn restricts_admin(roles: &[RoleAssignment]) -> bool {
+    roles.iter().any(|cluster_role| cluster_role.role != ClusterRole::Admin)
 }
 
 /// What the row alone says of a user.
@@ -408,6 +409,6 @@ fn summary(row: UserRow) -> UserSummary {
     UserSummary { id, name, kind, role, clusters, second_factor, provider, state, created_at, last_login, tokens }
 }
 
-pub(crate) async fn user_in(tx: &mut Tx, user: &UserId) -> Result<UserRow, CoreError> {
+pub(crate) async fn load_user(tx: &mut Tx, user: &UserId) -> Result<UserRow, CoreError> {
     tx.user(user).await?.ok_or_else(|| CoreError::not_found("user", user))
 }

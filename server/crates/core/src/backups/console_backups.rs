@@ -3,48 +3,53 @@
 
 use crate::{
     Actor,
-    audit::{AuditDraft, CONSOLE},
+    audit::{AuditDraft, CONSOLE_ACTOR},
     backups::{Backups, snapshots::calendar, storage::vault_problem},
     error::{CoreError, chain},
     jobs::Jobs,
     permit::{Permit, act},
 };
 use futures::TryStreamExt;
+use quorate_backup_storage::{ContentKind, Vault as Storage, VaultError, names};
 use quorate_domain::{
     ConsoleBackupId, Problem, ProblemKind, Timestamp, VaultId,
     console_backup::{
         ConsoleBackup, ConsoleBackupHealth, ConsoleBackupManifest, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule,
     },
+    json_u64::JsonU64,
     live::LiveMessage,
     snapshots::SnapshotState,
-    wide::Wide,
 };
-use quorate_store::{CopyStamp, DatabaseCopy, StoreError, VaultRow};
-use quorate_vault::{Shape, Vault as Place, VaultError, names};
+use quorate_store::{BackupStamp, DatabaseBackup, StoreError, VaultRow};
 use std::time::Duration;
 use tokio::fs::File;
 use tokio_util::io::ReaderStream;
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How many are listed.
-const LISTED: u32 = 50;
+const MAX_LISTED: u32 = 50;
 /// What all rows about it in the audit trail are about.
-const OBJECT: &str = "console";
+const AUDIT_OBJECT: &str = "console";
 /// No copy that the command line makes takes as long.
-const CLI_MILLIS: u64 = 24 * 3_600_000;
+const MAX_CLI_BACKUP_MILLIS: u64 = 24 * 3_600_000;
 /// What a row says that an ended process left.
-const ENDED: &str = "The console stopped during the backup";
+const INTERRUPTED_MESSAGE: &str = "The console stopped during the backup";
 
 /// The run of the schedule that a copy is.
 #[derive(Clone, Copy)]
-struct Run {
+struct ScheduledRun {
     due: Timestamp,
     next: Option<Timestamp>,
 }
 
 impl Backups {
     pub(crate) fn start_console_backup_job(&self, jobs: &Jobs) {
-        jobs.every("console_backup", LOOK_EVERY, self, |service| async move { service.copy_if_due().await });
+        jobs.every(
+            "console_backup",
+            POLL_INTERVAL,
+            self,
+            |service| async move { service.back_up_console_if_due().await },
+        );
     }
 
     /// All there is to say about copies of the console's database.
@@ -53,10 +58,10 @@ impl Backups {
     /// The storage failed.
     pub async fn console_backups(&self, _permit: &Permit<act::ViewSnapshots>) -> Result<ConsoleBackups, CoreError> {
         let store = &self.store;
-        let (schedule, backups) = (store.console_schedule().await?, store.console_backups(LISTED).await?);
-        let good = store.newest_console_backup(SnapshotState::Good).await?;
-        let ended = backups.iter().find(|backup| backup.state != SnapshotState::Taking);
-        let health = ConsoleBackupHealth::of(schedule.as_ref(), good.as_ref(), ended);
+        let (schedule, backups) = (store.console_schedule().await?, store.console_backups(MAX_LISTED).await?);
+        let last_good = store.newest_console_backup(SnapshotState::Good).await?;
+        let last_finished = backups.iter().find(|backup| backup.state != SnapshotState::Taking);
+        let health = ConsoleBackupHealth::new(schedule.as_ref(), last_good.as_ref(), last_finished);
         Ok(ConsoleBackups { schedule, health, backups, restored: self.restored().await? })
     }
 
@@ -67,23 +72,23 @@ impl Backups {
     pub async fn set_console_schedule(
         &self,
         permit: &Permit<act::ManageSnapshots>,
-        given: NewConsoleSchedule,
+        settings: NewConsoleSchedule,
     ) -> Result<ConsoleSchedule, CoreError> {
-        let mut wrong = calendar::line_problems(&given.cron, &given.time_zone);
-        wrong.extend(given.validate());
-        if !wrong.is_empty() {
-            return Err(Problem::invalid(wrong).into());
+        let mut errors = calendar::validate_cron(&settings.cron, &settings.time_zone);
+        errors.extend(settings.validate());
+        if !errors.is_empty() {
+            return Err(Problem::invalid(errors).into());
         }
-        let Some(vault) = self.store.vault(&given.vault).await? else {
+        let Some(vault) = self.store.vault(&settings.vault).await? else {
             return Err(Problem::field("vault", "Backup storage not found").into());
         };
         let now = self.clock.now();
         let last_at = self.store.console_schedule().await?.and_then(|old| old.last_at);
-        let schedule = ConsoleSchedule { next_at: next_run(&given, now), last_at, given };
+        let schedule = ConsoleSchedule { next_at: next_run(&settings, now), last_at, settings };
         let mut tx = self.store.begin().await?;
         tx.set_console_schedule(&schedule).await?;
-        let draft = AuditDraft::by(permit.actor(), "console.schedule", OBJECT);
-        draft.detail(&words(&schedule.given, &vault)).write(&mut tx, now).await?;
+        let draft = AuditDraft::by(permit.actor(), "console.schedule", AUDIT_OBJECT);
+        draft.detail(&describe_schedule(&schedule.settings, &vault)).write(&mut tx, now).await?;
         tx.commit().await?;
         self.publish(LiveMessage::ConsoleBackups);
         Ok(schedule)
@@ -99,13 +104,13 @@ impl Backups {
         permit: &Permit<act::ManageSnapshots>,
         vault: Option<&VaultId>,
     ) -> Result<ConsoleBackup, CoreError> {
-        let scheduled = self.store.console_schedule().await?.map(|schedule| schedule.given.vault);
+        let scheduled = self.store.console_schedule().await?.map(|schedule| schedule.settings.vault);
         let vault = match vault.or(scheduled.as_ref()) {
             Some(id) => self.vault_row(id).await?,
             None => self.default_vault().await?,
         };
-        let draft = AuditDraft::by(permit.actor(), "console.backup", OBJECT);
-        self.copy_into(vault, permit.actor().label(), draft, None).await
+        let draft = AuditDraft::by(permit.actor(), "console.backup", AUDIT_OBJECT);
+        self.run_console_backup(vault, permit.actor().label(), draft, None).await
     }
 
     /// The same for the command line, which knows vaults by name.
@@ -113,32 +118,32 @@ impl Backups {
     /// # Errors
     /// `NotFound` for the vault, or the storage failed. A copy that failed is an answer, too.
     pub async fn back_up_console_by_cli(&self, vault: &str) -> Result<ConsoleBackup, CoreError> {
-        let all = self.store.vaults().await?;
-        let names: Vec<&str> = all.iter().map(|row| row.vault.name.as_str()).collect();
-        let there = if names.is_empty() {
+        let vaults = self.store.vaults().await?;
+        let names: Vec<&str> = vaults.iter().map(|row| row.vault.name.as_str()).collect();
+        let hint = if names.is_empty() {
             "no backup storage is configured".to_owned()
         } else {
             format!("available: {}", names.join(", "))
         };
-        let found = all.iter().find(|row| row.vault.name.eq_ignore_ascii_case(vault)).cloned();
-        let vault = found.ok_or_else(|| {
-            CoreError::from(Problem::field("vault", format!("Backup storage {vault} not found")).with_detail(there))
+        let matching = vaults.iter().find(|row| row.vault.name.eq_ignore_ascii_case(vault)).cloned();
+        let vault = matching.ok_or_else(|| {
+            CoreError::from(Problem::field("vault", format!("Backup storage {vault} not found")).with_detail(hint))
         })?;
         let actor = Actor::cli();
-        let draft = AuditDraft::by(&actor, "console.backup", OBJECT);
-        self.copy_into(self.at_current_location(vault).await?, actor.label(), draft, None).await
+        let draft = AuditDraft::by(&actor, "console.backup", AUDIT_OBJECT);
+        self.run_console_backup(self.at_current_location(vault).await?, actor.label(), draft, None).await
     }
 
     /// Makes a copy of the database beside it, for whoever writes it elsewhere.
     ///
     /// # Errors
     /// There is no room for it, or the database does not hang together.
-    pub async fn copy_database(&self) -> Result<DatabaseCopy, CoreError> {
-        let stamp = CopyStamp { at: self.clock.now(), release: self.config.version.clone() };
-        self.store.copy(&stamp).await.map_err(|error| match error {
-            StoreError::Corrupt { what } => Problem::new(
+    pub async fn copy_database(&self) -> Result<DatabaseBackup, CoreError> {
+        let stamp = BackupStamp { at: self.clock.now(), release: self.config.version.clone() };
+        self.store.create_backup(&stamp).await.map_err(|error| match error {
+            StoreError::Corrupt { detail } => Problem::new(
                 ProblemKind::Unavailable,
-                format!("Backup discarded: the console's database failed its integrity check ({what})"),
+                format!("Backup discarded: the console's database failed its integrity check ({detail})"),
             )
             .with_detail("Check the disk, and restore the latest good console backup into a new data directory.")
             .into(),
@@ -150,7 +155,7 @@ impl Backups {
     ///
     /// # Errors
     /// The storage failed.
-    pub async fn note_copy_by_cli(&self, copy: &DatabaseCopy, target: &str) -> Result<(), CoreError> {
+    pub async fn record_cli_backup(&self, copy: &DatabaseBackup, target: &str) -> Result<(), CoreError> {
         let (actor, now) = (Actor::cli(), self.clock.now());
         let backup = ConsoleBackup {
             id: ConsoleBackupId::from_random(self.random()),
@@ -159,37 +164,37 @@ impl Backups {
             state: SnapshotState::Good,
             at: now,
             actor: actor.label(),
-            bytes: Wide(copy.bytes),
+            bytes: JsonU64(copy.bytes),
             sha256: copy.sha256.clone(),
             encrypted: false,
             problem: String::new(),
         };
         let mut tx = self.store.begin().await?;
         tx.insert_console_backup(&backup).await?;
-        tx.end_console_backup(&backup).await?;
-        AuditDraft::by(&actor, "console.backup", OBJECT).detail(target).write(&mut tx, now).await?;
+        tx.finish_console_backup(&backup).await?;
+        AuditDraft::by(&actor, "console.backup", AUDIT_OBJECT).detail(target).write(&mut tx, now).await?;
         tx.commit().await?;
         Ok(())
     }
 
     /// Keeps a row, makes the copy in a task of its own, and waits for its end.
-    async fn copy_into(
+    async fn run_console_backup(
         &self,
         vault: VaultRow,
         actor: String,
         draft: AuditDraft,
-        run: Option<Run>,
+        run: Option<ScheduledRun>,
     ) -> Result<ConsoleBackup, CoreError> {
         let (id, now) = (ConsoleBackupId::from_random(self.random()), self.clock.now());
         let encrypted = vault.vault.recipient.is_some();
         let backup = ConsoleBackup {
-            name: names::console(now, id.as_str(), encrypted),
+            name: names::console_backup(now, id.as_str(), encrypted),
             id,
             vault: Some(vault.vault.id.clone()),
             state: SnapshotState::Taking,
             at: now,
             actor,
-            bytes: Wide(0),
+            bytes: JsonU64(0),
             sha256: String::new(),
             encrypted,
             problem: String::new(),
@@ -197,67 +202,72 @@ impl Backups {
         let mut tx = self.store.begin().await?;
         tx.insert_console_backup(&backup).await?;
         if let Some(run) = run {
-            tx.begin_console_schedule(run.due, now, run.next).await?;
+            tx.start_scheduled_console_backup(run.due, now, run.next).await?;
         }
         draft.detail(&format!("{} in {}", backup.name, vault.vault.name)).write(&mut tx, now).await?;
         tx.commit().await?;
         self.publish(LiveMessage::ConsoleBackups);
         let service = self.clone();
-        let ended = tokio::spawn(async move { service.see_copy_through(backup, &vault).await });
-        ended.await.map_err(|error| CoreError::caused("the console backup task failed", error))?
+        let task = tokio::spawn(async move { service.complete_console_backup(backup, &vault).await });
+        task.await.map_err(|error| CoreError::caused("the console backup task failed", error))?
     }
 
-    async fn see_copy_through(&self, mut backup: ConsoleBackup, vault: &VaultRow) -> Result<ConsoleBackup, CoreError> {
-        match self.carry(&mut backup, vault).await {
+    async fn complete_console_backup(
+        &self,
+        mut backup: ConsoleBackup,
+        vault: &VaultRow,
+    ) -> Result<ConsoleBackup, CoreError> {
+        match self.upload_console_backup(&mut backup, vault).await {
             Ok(()) => backup.state = SnapshotState::Good,
             Err(error) => {
                 // What the console's own disk says of itself is for whoever runs it.
                 backup.problem = Problem::from(error).title;
                 backup.state = SnapshotState::Failed;
                 backup.sha256.clear();
-                self.drop_leftover(&backup, vault).await;
+                self.delete_failed_console_backup(&backup, vault).await;
             }
         }
         let mut tx = self.store.begin().await?;
-        tx.end_console_backup(&backup).await?;
+        tx.finish_console_backup(&backup).await?;
         if backup.state == SnapshotState::Good {
             tx.set_vault_problem(&vault.vault.id, "").await?;
         }
         tx.commit().await?;
         if backup.state == SnapshotState::Good {
-            self.drop_old_copies(vault).await;
+            self.prune_console_backups(vault).await;
         }
         self.publish(LiveMessage::ConsoleBackups);
         Ok(backup)
     }
 
     /// Makes the copy and brings it into the vault.
-    async fn carry(&self, backup: &mut ConsoleBackup, vault: &VaultRow) -> Result<(), CoreError> {
-        let place = self.place(vault).await?;
+    async fn upload_console_backup(&self, backup: &mut ConsoleBackup, vault: &VaultRow) -> Result<(), CoreError> {
+        let storage = self.open_storage(vault).await?;
         // Below a mount point it would lie on the very machine whose loss it is for, and older ones would be forgotten for it.
-        self.demand_vault(&vault.vault, &place).await?;
+        self.require_vault(&vault.vault, &storage).await?;
         let copy = self.copy_database().await?;
         let file = File::open(copy.path()).await.map_err(|e| CoreError::caused("cannot read the console backup", e))?;
         let bytes = ReaderStream::with_capacity(file, 256 * 1024).map_err(|error| error.to_string());
-        let written = place.put(&backup.name, Shape::Other, Some(copy.bytes), bytes).await.map_err(vault_problem)?;
+        let written =
+            storage.put(&backup.name, ContentKind::Other, Some(copy.bytes), bytes).await.map_err(vault_problem)?;
         if written.sha256 != copy.sha256 {
-            let what = "checksum mismatch during the upload to backup storage; check this machine's disk and memory"
+            let detail = "checksum mismatch during the upload to backup storage; check this machine's disk and memory"
                 .to_owned();
-            return Err(vault_problem(VaultError::Corrupt { name: backup.name.clone(), what }));
+            return Err(vault_problem(VaultError::Corrupt { name: backup.name.clone(), reason: detail }));
         }
-        if !place.encrypts() || place.can_decrypt() {
-            place.verify(&backup.name, &copy.sha256).await.map_err(vault_problem)?;
+        if !storage.encrypts() || storage.can_decrypt() {
+            storage.verify(&backup.name, &copy.sha256).await.map_err(vault_problem)?;
         }
-        (backup.bytes, backup.sha256) = (Wide(copy.bytes), copy.sha256.clone());
+        (backup.bytes, backup.sha256) = (JsonU64(copy.bytes), copy.sha256.clone());
         let good = ConsoleBackup { state: SnapshotState::Good, ..backup.clone() };
         let manifest =
             ConsoleBackupManifest { backup: good, release: self.config.version.clone(), schema: copy.schema };
-        place.put_json(&names::manifest(&backup.name), &manifest).await.map_err(vault_problem)
+        storage.put_json(&names::manifest(&backup.name), &manifest).await.map_err(vault_problem)
     }
 
-    async fn drop_leftover(&self, backup: &ConsoleBackup, vault: &VaultRow) {
-        let dropped = async { delete(&self.place(vault).await?, &backup.name).await };
-        if let Err(error) = dropped.await {
+    async fn delete_failed_console_backup(&self, backup: &ConsoleBackup, vault: &VaultRow) {
+        let deletion = async { delete_backup_files(&self.open_storage(vault).await?, &backup.name).await };
+        if let Err(error) = deletion.await {
             tracing::warn!(
                 copy = backup.name,
                 error = chain(&error),
@@ -267,61 +277,63 @@ impl Backups {
     }
 
     /// Deletes the oldest copies in the schedule's vault, as many as it does not keep.
-    async fn drop_old_copies(&self, vault: &VaultRow) {
-        let dropped = async {
+    async fn prune_console_backups(&self, vault: &VaultRow) {
+        let deletion = async {
             let schedule = self.store.console_schedule().await?;
-            let Some(given) = schedule.map(|s| s.given).filter(|given| given.vault == vault.vault.id) else {
+            let Some(settings) = schedule.map(|s| s.settings).filter(|settings| settings.vault == vault.vault.id)
+            else {
                 return Ok(());
             };
-            let place = self.place(vault).await?;
-            for old in self.store.console_backups_in(&given.vault).await?.into_iter().skip(given.keep as usize) {
-                delete(&place, &old.name).await?;
+            let storage = self.open_storage(vault).await?;
+            for old in self.store.console_backups_in(&settings.vault).await?.into_iter().skip(settings.keep as usize) {
+                delete_backup_files(&storage, &old.name).await?;
                 let mut tx = self.store.begin().await?;
                 tx.delete_console_backup(&old.id).await?;
-                let draft = AuditDraft::by_console("console.backup_delete", OBJECT).detail(&old.name);
+                let draft = AuditDraft::by_console("console.backup_delete", AUDIT_OBJECT).detail(&old.name);
                 draft.write(&mut tx, self.clock.now()).await?;
                 tx.commit().await?;
             }
             Ok::<_, CoreError>(())
         };
-        if let Err(error) = dropped.await {
+        if let Err(error) = deletion.await {
             tracing::warn!(vault = vault.vault.name, error = chain(&error), "cannot delete old console backups");
         }
     }
 
     /// What an ended console was copying did not come to its end: what is left of it goes.
-    pub(crate) async fn tidy_console_backups(&self) -> Result<(), CoreError> {
+    pub(crate) async fn clean_up_console_backups(&self) -> Result<(), CoreError> {
         let (cli, now) = (Actor::cli().label(), self.clock.now());
         // The command line may be at one just now.
-        let ended = |left: &ConsoleBackup| left.actor != cli || now.since(left.at) > CLI_MILLIS;
-        for mut left in self.store.console_backups_taking().await?.into_iter().filter(ended) {
-            left.problem = ENDED.to_owned();
-            left.state = SnapshotState::Failed;
+        let is_interrupted =
+            |backup: &ConsoleBackup| backup.actor != cli || now.since(backup.at) > MAX_CLI_BACKUP_MILLIS;
+        for mut backup in self.store.console_backups_in_progress().await?.into_iter().filter(is_interrupted) {
+            backup.problem = INTERRUPTED_MESSAGE.to_owned();
+            backup.state = SnapshotState::Failed;
             let mut tx = self.store.begin().await?;
-            tx.end_console_backup(&left).await?;
+            tx.finish_console_backup(&backup).await?;
             tx.commit().await?;
-            let Some(vault) = left.vault.clone() else { continue };
+            let Some(vault) = backup.vault.clone() else { continue };
             let (service, stop) = (self.clone(), self.stop.clone());
             // A store may be far away, and a console that starts does not wait for it.
-            let tidied = async move {
+            let cleanup = async move {
                 if let Ok(vault) = service.vault_row(&vault).await {
-                    service.drop_leftover(&left, &vault).await;
+                    service.delete_failed_console_backup(&backup, &vault).await;
                 }
             };
-            tokio::spawn(stop.run_until_cancelled_owned(tidied));
+            tokio::spawn(stop.run_until_cancelled_owned(cleanup));
         }
         Ok(())
     }
 
-    async fn copy_if_due(&self) -> Result<(), CoreError> {
+    async fn back_up_console_if_due(&self) -> Result<(), CoreError> {
         let now = self.clock.now();
         let Some(schedule) = self.store.console_schedule().await? else { return Ok(()) };
         let Some(due) = schedule.next_at.filter(|due| *due <= now) else { return Ok(()) };
         // All runs that were missed are this one: the next is in the future.
-        let run = Run { due, next: next_run(&schedule.given, now) };
-        let vault = self.vault_row(&schedule.given.vault).await?;
-        let draft = AuditDraft::by_console("console.backup", OBJECT);
-        match self.copy_into(vault, CONSOLE.to_owned(), draft, Some(run)).await {
+        let run = ScheduledRun { due, next: next_run(&schedule.settings, now) };
+        let vault = self.vault_row(&schedule.settings.vault).await?;
+        let draft = AuditDraft::by_console("console.backup", AUDIT_OBJECT);
+        match self.run_console_backup(vault, CONSOLE_ACTOR.to_owned(), draft, Some(run)).await {
             // Somebody changed the schedule in this very moment.
             Err(CoreError::Store(StoreError::NotFound { .. })) => Ok(()),
             Err(error) => Err(error),
@@ -334,18 +346,18 @@ impl Backups {
     }
 }
 
-pub(crate) fn next_run(given: &NewConsoleSchedule, now: Timestamp) -> Option<Timestamp> {
-    calendar::next(&given.cron, &given.time_zone, now).filter(|_| given.enabled)
+pub(crate) fn next_run(settings: &NewConsoleSchedule, now: Timestamp) -> Option<Timestamp> {
+    calendar::next_occurrence(&settings.cron, &settings.time_zone, now).filter(|_| settings.enabled)
 }
 
-fn words(given: &NewConsoleSchedule, vault: &VaultRow) -> String {
-    let state = if given.enabled { "on" } else { "off" };
-    let NewConsoleSchedule { cron, time_zone, keep, .. } = given;
+fn describe_schedule(settings: &NewConsoleSchedule, vault: &VaultRow) -> String {
+    let state = if settings.enabled { "on" } else { "off" };
+    let NewConsoleSchedule { cron, time_zone, keep, .. } = settings;
     format!("{cron} in {time_zone}, {state}, to {}, keep the latest {keep}", vault.vault.name)
 }
 
 /// Deletes a copy with what lies beside it; well if nothing is there.
-async fn delete(place: &Place, name: &str) -> Result<(), CoreError> {
-    place.delete(name).await.map_err(vault_problem)?;
-    place.delete(&names::manifest(name)).await.map_err(vault_problem)
+async fn delete_backup_files(storage: &Storage, name: &str) -> Result<(), CoreError> {
+    storage.delete(name).await.map_err(vault_problem)?;
+    storage.delete(&names::manifest(name)).await.map_err(vault_problem)
 }

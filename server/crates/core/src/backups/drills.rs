@@ -1,26 +1,26 @@
 //! Restore drills: a snapshot is restored into a temporary etcd, one at a time. A drill that a console restart
 //! interrupts starts again.
 
-mod first_look;
 mod on_hosts;
+mod verify_content;
 
 use crate::{
-    audit::{AuditDraft, CONSOLE},
+    audit::{AuditDraft, CONSOLE_ACTOR},
     backups::{
         Backups,
         snapshots::{locked, next_drill},
-        temporary_etcd::{Cancel, Lifeless},
+        temporary_etcd::{DrillCancellation, TempEtcdFailure},
     },
     error::{CoreError, chain},
     jobs::Jobs,
     permit::{Permit, act},
 };
 use quorate_domain::{
-    ClusterId, HostId, Problem, Seen,
+    ClusterId, ClusterVisibility, HostId, Problem,
     ids::{DrillId, SnapshotId},
-    snapshots::{Content, Drill, NewDrill, Snapshot, SnapshotState},
-    wide::Wide,
-    words::counted,
+    json_u64::JsonU64,
+    plural::pluralize,
+    snapshots::{ContentSummary, Drill, NewDrill, Snapshot, SnapshotState},
 };
 use quorate_etcd::{ContentAt, content};
 use std::time::Duration;
@@ -28,15 +28,15 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// How many drills are listed.
-const LISTED: u32 = 200;
+const MAX_LISTED: u32 = 200;
 /// How often it is looked for drills that are due.
-const LOOK_EVERY: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// What a drill says that an ended console left.
-const CUT_OFF: &str = "The console stopped during the drill; the drill was restarted";
-const CUT_OFF_AGAIN: &str = "The console stopped during the drill; run the drill again";
+const RESTARTED_MESSAGE: &str = "The console stopped during the drill; the drill was restarted";
+const INTERRUPTED_MESSAGE: &str = "The console stopped during the drill; run the drill again";
 
 /// A drill that is about to begin.
-struct Beginning {
+struct DrillSpec {
     id: DrillId,
     snapshot: Snapshot,
     /// The host, if it is not the console's own machine.
@@ -45,16 +45,18 @@ struct Beginning {
 }
 
 /// A snapshot that was gone through.
-struct Found {
-    at: ContentAt,
+struct RestoredContent {
+    content_at: ContentAt,
     /// From its bytes in the vault to an etcd that answered.
-    recovered: Duration,
+    recovery_time: Duration,
 }
 
 impl Backups {
     pub(crate) fn start_drill_job(&self, jobs: &Jobs) {
-        jobs.every("drill", LOOK_EVERY, self, |service| async move { service.begin_due_drills().await });
-        jobs.every("content_check", LOOK_EVERY, self, |service| async move { service.check_left_content().await });
+        jobs.every("drill", POLL_INTERVAL, self, |service| async move { service.start_due_drills().await });
+        jobs.every("content_check", POLL_INTERVAL, self, |service| async move {
+            service.check_unverified_snapshots().await
+        });
     }
 
     /// Begins to try out whether a snapshot comes back, here or on a host; the row says what became of it.
@@ -62,26 +64,26 @@ impl Backups {
     /// # Errors
     /// `NotFound`; `Conflict` for one that is not good or cannot be decrypted; `Invalid` at `host` for one that cannot take it now;
     /// `Forbidden` for one that the permit does not reach.
-    pub async fn drill(
+    pub async fn start_drill(
         &self,
         permit: &Permit<act::TakeSnapshots>,
         id: &SnapshotId,
-        wanted: &NewDrill,
+        request: &NewDrill,
     ) -> Result<Drill, CoreError> {
         let snapshot = self.good_snapshot_for(permit, id).await?;
         let id = DrillId::from_random(self.random());
-        let host = match &wanted.host {
+        let host = match &request.host {
             None => None,
             Some(host) => {
                 let host = self.drill_host_for(permit, snapshot.cluster.as_ref(), host, "host").await?;
                 // Told now and not when it is its turn: whoever chose is still there.
-                let fit = self.fit_for_drill(&host.0, &id, snapshot.bytes.0).await;
-                fit.map_err(|why| Problem::field("host", why))?;
+                let checked = self.check_drill_host(&host.0, &id, snapshot.bytes.0).await;
+                checked.map_err(|reason| Problem::field("host", reason))?;
                 Some(host)
             }
         };
-        let row = AuditDraft::by(permit.actor(), "snapshot.drill", &snapshot.name);
-        self.begin_drill(Beginning { id, snapshot, host, actor: permit.actor().label() }, row).await
+        let draft = AuditDraft::by(permit.actor(), "snapshot.drill", &snapshot.name);
+        self.spawn_drill(DrillSpec { id, snapshot, host, actor: permit.actor().label() }, draft).await
     }
 
     /// Ends a drill that runs; nothing of it stays but its row, which says nothing about the snapshot.
@@ -91,14 +93,14 @@ impl Backups {
     pub async fn cancel_drill(&self, permit: &Permit<act::TakeSnapshots>, id: &DrillId) -> Result<(), CoreError> {
         let missing = || CoreError::not_found("drill", id);
         let drill = self.store.drill(id).await?.ok_or_else(missing)?;
-        permit.reaches(drill.cluster.as_ref(), missing)?;
-        let running = &self.throwaways.drills;
+        permit.ensure_covers(drill.cluster.as_ref(), missing)?;
+        let running = &self.temp_etcds.drills;
         if !locked(running).contains_key(id) {
             return Err(CoreError::conflict("This drill is no longer running"));
         }
         self.audit.record(AuditDraft::by(permit.actor(), "drill.cancel", &drill.snapshot_name)).await?;
         if let Some(cancel) = locked(running).get_mut(id) {
-            cancel.by = permit.actor().label();
+            cancel.cancelled_by = permit.actor().label();
             cancel.token.cancel();
         }
         Ok(())
@@ -113,52 +115,53 @@ impl Backups {
         permit: &Permit<act::ViewSnapshots>,
         cluster: Option<&ClusterId>,
     ) -> Result<Vec<Drill>, CoreError> {
-        Ok(self.store.drills(cluster, &permit.actor().rights.seen(), LISTED).await?)
+        Ok(self.store.drills(cluster, &permit.actor().rights.visible_clusters(), MAX_LISTED).await?)
     }
 
     /// One drill.
     ///
     /// # Errors
     /// `NotFound`.
-    pub async fn drill_of(&self, permit: &Permit<act::ViewSnapshots>, id: &DrillId) -> Result<Drill, CoreError> {
+    pub async fn get_drill(&self, permit: &Permit<act::ViewSnapshots>, id: &DrillId) -> Result<Drill, CoreError> {
         let missing = || CoreError::not_found("drill", id);
         let drill = self.store.drill(id).await?.ok_or_else(missing)?;
-        permit.reaches(drill.cluster.as_ref(), missing)?;
+        permit.ensure_covers(drill.cluster.as_ref(), missing)?;
         Ok(drill)
     }
 
     /// Brings a snapshot to life and reads all of it, when it is its turn.
-    async fn go_through(&self, snapshot: &Snapshot) -> Result<Found, Lifeless> {
-        let turn = self.throwaways.turn.clone();
-        let _turn = turn.acquire_owned().await.map_err(|error| error.to_string())?;
-        let begun = Instant::now();
-        let etcd = self.bring_to_life(snapshot, &|_| {}).await?;
-        let recovered = begun.elapsed();
+    async fn restore_and_read(&self, snapshot: &Snapshot) -> Result<RestoredContent, TempEtcdFailure> {
+        let semaphore = self.temp_etcds.slot.clone();
+        let _slot = semaphore.acquire_owned().await.map_err(|error| error.to_string())?;
+        let started = Instant::now();
+        let etcd = self.start_temp_etcd(snapshot, &|_| {}).await?;
+        let recovery_time = started.elapsed();
         let read = content(etcd.client(), Some(etcd.revision())).await;
         // Gone before the next one needs its room.
-        if let Err(error) = etcd.end().await {
+        if let Err(error) = etcd.stop().await {
             tracing::warn!(error = %error, "cannot remove a temporary etcd");
         }
-        let at = read.map_err(|error| format!("the snapshot was restored, but its keys could not be read: {error}"))?;
-        Ok(Found { at, recovered })
+        let content_at =
+            read.map_err(|error| format!("the snapshot was restored, but its keys could not be read: {error}"))?;
+        Ok(RestoredContent { content_at, recovery_time })
     }
 
-    async fn begin_drill(&self, begin: Beginning, row: AuditDraft) -> Result<Drill, CoreError> {
-        let Beginning { id, snapshot, host, actor } = begin;
+    async fn spawn_drill(&self, spec: DrillSpec, draft: AuditDraft) -> Result<Drill, CoreError> {
+        let DrillSpec { id, snapshot, host, actor } = spec;
         let now = self.now();
         let (host, host_name) = host.map_or((None, String::new()), |(id, name)| (Some(id), name));
         let drill = Drill {
             id,
             snapshot: snapshot.id.clone(),
             snapshot_name: snapshot.name.clone(),
-            cluster: snapshot.whose().cloned(),
+            cluster: snapshot.owning_cluster().cloned(),
             at: now,
             ended_at: None,
             recovered_millis: None,
             content: None,
             problem: String::new(),
             actor,
-            left: host.is_some(),
+            needs_cleanup: host.is_some(),
             host,
             host_name,
             cancelled: false,
@@ -166,16 +169,17 @@ impl Backups {
         let stop = self.stop.clone();
         let mut tx = self.store.begin().await?;
         tx.insert_drill(&drill).await?;
-        let place = if drill.host_name.is_empty() { String::new() } else { format!(" on {}", drill.host_name) };
-        row.detail(&format!("{}{place}", snapshot.cluster_name)).write(&mut tx, now).await?;
+        let location = if drill.host_name.is_empty() { String::new() } else { format!(" on {}", drill.host_name) };
+        draft.detail(&format!("{}{location}", snapshot.cluster_name)).write(&mut tx, now).await?;
         tx.commit().await?;
         let cancel = CancellationToken::new();
-        let throwaways = &self.throwaways;
-        locked(&throwaways.drills).insert(drill.id.clone(), Cancel { token: cancel.clone(), by: String::new() });
-        self.tell_drill(&drill).await;
-        let (service, begun) = (self.clone(), drill.clone());
-        throwaways.tasks.spawn(stop.run_until_cancelled_owned(async move {
-            if let Err(error) = service.run_drill(begun, &snapshot, &cancel).await {
+        let temp_etcds = &self.temp_etcds;
+        locked(&temp_etcds.drills)
+            .insert(drill.id.clone(), DrillCancellation { token: cancel.clone(), cancelled_by: String::new() });
+        self.publish_drill(&drill).await;
+        let (service, running) = (self.clone(), drill.clone());
+        temp_etcds.tasks.spawn(stop.run_until_cancelled_owned(async move {
+            if let Err(error) = service.run_drill(running, &snapshot, &cancel).await {
                 tracing::error!(error = chain(&error), "cannot record the result of a restore drill");
             }
         }));
@@ -188,31 +192,33 @@ impl Backups {
         snapshot: &Snapshot,
         cancel: &CancellationToken,
     ) -> Result<(), CoreError> {
-        let found = match drill.host.clone() {
-            None => cancel.run_until_cancelled(self.go_through(snapshot)).await,
+        let result = match drill.host.clone() {
+            None => cancel.run_until_cancelled(self.restore_and_read(snapshot)).await,
             Some(host) => {
-                let there = self.go_through_there(snapshot, &drill, &host, cancel).await;
-                drill.left = there.left;
-                there.found
+                let outcome = self.run_drill_on_host(snapshot, &drill, &host, cancel).await;
+                drill.needs_cleanup = outcome.has_leftovers;
+                outcome.result
             }
         };
-        let cancelled = locked(&self.throwaways.drills).remove(&drill.id);
-        match found {
+        let cancelled = locked(&self.temp_etcds.drills).remove(&drill.id);
+        match result {
             None => {
                 drill.cancelled = true;
-                drill.problem = format!("Cancelled by {}", cancelled.map(|cancel| cancel.by).unwrap_or_default());
+                drill.problem =
+                    format!("Cancelled by {}", cancelled.map(|cancel| cancel.cancelled_by).unwrap_or_default());
             }
-            Some(Err(lifeless)) => {
-                if lifeless.refused {
-                    self.note_no_way_back(snapshot, &lifeless.why).await;
+            Some(Err(failure)) => {
+                if failure.rejected_by_etcd {
+                    self.record_rejected_snapshot(snapshot, &failure.reason).await;
                 }
-                drill.problem = lifeless.why;
+                drill.problem = failure.reason;
             }
-            Some(Ok(found)) => {
-                let millis = u64::try_from(found.recovered.as_millis()).unwrap_or(u64::MAX);
-                drill.recovered_millis = Some(Wide(millis));
-                drill.problem = self.judge(snapshot, &found.at).await.unwrap_or_else(|error| chain(&error));
-                drill.content = Some(found.at.content);
+            Some(Ok(result)) => {
+                let millis = u64::try_from(result.recovery_time.as_millis()).unwrap_or(u64::MAX);
+                drill.recovered_millis = Some(JsonU64(millis));
+                drill.problem =
+                    self.evaluate_drill(snapshot, &result.content_at).await.unwrap_or_else(|error| chain(&error));
+                drill.content = Some(result.content_at.content);
             }
         }
         self.end_drill(&drill).await
@@ -220,76 +226,77 @@ impl Backups {
 
     async fn end_drill(&self, drill: &Drill) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        tx.end_drill(drill, self.now()).await?;
+        tx.finish_drill(drill, self.now()).await?;
         tx.commit().await?;
-        self.tell_drill(drill).await;
+        self.publish_drill(drill).await;
         Ok(())
     }
 
     /// Tabs read again how backups stand; the snapshot may be gone by now.
-    async fn tell_drill(&self, drill: &Drill) {
-        let _ = self.tell_snapshot(&drill.snapshot).await;
+    async fn publish_drill(&self, drill: &Drill) {
+        let _ = self.publish_snapshot(&drill.snapshot).await;
     }
 
     /// What is wrong with what came back; empty if nothing is.
-    async fn judge(&self, snapshot: &Snapshot, found: &ContentAt) -> Result<String, CoreError> {
+    async fn evaluate_drill(&self, snapshot: &Snapshot, restored: &ContentAt) -> Result<String, CoreError> {
         // What was noted meanwhile counts: a drill may begin before the snapshot was gone through for the first time.
         let Some(row) = self.store.snapshot(&snapshot.id).await? else { return Ok(String::new()) };
-        let wrong = row.content.as_ref().map(|known| difference(known, &found.content)).unwrap_or_default();
+        let mismatch = row.content.as_ref().map(|expected| difference(expected, &restored.content)).unwrap_or_default();
         // What could not be gone through before was by now.
-        let news = row.content.is_none() || row.refused;
-        if news
-            && wrong.is_empty()
-            && let Err(error) = self.note_content(snapshot, Ok(found)).await
+        let is_first_success = row.content.is_none() || row.rejected_by_etcd;
+        if is_first_success
+            && mismatch.is_empty()
+            && let Err(error) = self.record_content(snapshot, Ok(restored)).await
         {
             tracing::warn!(snapshot = snapshot.name, error = chain(&error), "cannot record the content of a snapshot");
         }
-        Ok(wrong)
+        Ok(mismatch)
     }
 
     /// Ends the drills that an ended console left, and begins them anew: it says nothing about a snapshot that the console was ended. Not
     /// one that was cut off before, which may be what ends consoles; and none of `a_copy` of a database.
-    pub(crate) async fn end_left_drills(&self, a_copy: bool) -> Result<(), CoreError> {
+    pub(crate) async fn recover_interrupted_drills(&self, is_restored_database: bool) -> Result<(), CoreError> {
         for mut drill in self.store.drills_running().await? {
-            let anew = if a_copy { None } else { self.anew(&drill).await? };
-            (drill.cancelled, drill.problem) = (true, if anew.is_some() { CUT_OFF } else { CUT_OFF_AGAIN }.to_owned());
-            if anew.is_some() {
+            let restart = if is_restored_database { None } else { self.restart_spec(&drill).await? };
+            (drill.cancelled, drill.problem) =
+                (true, if restart.is_some() { RESTARTED_MESSAGE } else { INTERRUPTED_MESSAGE }.to_owned());
+            if restart.is_some() {
                 let mut tx = self.store.begin().await?;
                 tx.mark_drill_restarted(&drill.id).await?;
                 tx.commit().await?;
             }
             self.end_drill(&drill).await?;
-            if let Some(begin) = anew {
-                let row = AuditDraft::by_console("snapshot.drill", &drill.snapshot_name);
-                self.begin_drill(begin, row).await?;
+            if let Some(spec) = restart {
+                let draft = AuditDraft::by_console("snapshot.drill", &drill.snapshot_name);
+                self.spawn_drill(spec, draft).await?;
             }
         }
         Ok(())
     }
 
     /// A drill that was cut off, once more; none where that cannot be, or where the one before it was cut off, too.
-    async fn anew(&self, drill: &Drill) -> Result<Option<Beginning>, CoreError> {
-        let all = self.store.drills(drill.cluster.as_ref(), &Seen::default(), LISTED).await?;
-        let before = all.iter().find(|other| other.snapshot == drill.snapshot && other.id != drill.id);
-        let snapshot = self.store.snapshot(&drill.snapshot).await?.filter(|row| row.unreadable().is_none());
+    async fn restart_spec(&self, drill: &Drill) -> Result<Option<DrillSpec>, CoreError> {
+        let drills = self.store.drills(drill.cluster.as_ref(), &ClusterVisibility::default(), MAX_LISTED).await?;
+        let previous = drills.iter().find(|other| other.snapshot == drill.snapshot && other.id != drill.id);
+        let snapshot = self.store.snapshot(&drill.snapshot).await?.filter(|row| row.unreadable_reason().is_none());
         let host = drill.host.clone().map(|id| (id, drill.host_name.clone()));
         let host_is_gone = host.is_none() && !drill.host_name.is_empty();
         let Some(snapshot) = snapshot else { return Ok(None) };
-        let restarted_before = match before {
-            Some(before) => self.store.drill_was_restarted(&before.id).await?,
+        let restarted_before = match previous {
+            Some(previous) => self.store.drill_was_restarted(&previous.id).await?,
             None => false,
         };
         if host_is_gone || restarted_before {
             return Ok(None);
         }
         let (id, actor) = (DrillId::from_random(self.random()), drill.actor.clone());
-        Ok(Some(Beginning { id, snapshot, host, actor }))
+        Ok(Some(DrillSpec { id, snapshot, host, actor }))
     }
 
-    async fn begin_due_drills(&self) -> Result<(), CoreError> {
+    async fn start_due_drills(&self) -> Result<(), CoreError> {
         let now = self.now();
         for schedule in self.store.schedules().await? {
-            if !schedule.given.enabled || schedule.next_drill_at.is_none_or(|due| now < due) {
+            if !schedule.settings.enabled || schedule.next_drill_at.is_none_or(|due| now < due) {
                 continue;
             }
             // It stays due, and begins when the maintenance is over.
@@ -300,9 +307,9 @@ impl Backups {
             let newest = self.store.newest_snapshot(&schedule.cluster, Some(SnapshotState::Good)).await?;
             let Some(snapshot) = newest else { continue };
             // What nobody can decrypt is not tried out, and the schedule says so.
-            let off = schedule.drills_off || snapshot.locked;
-            let host = match &schedule.given.drill_host {
-                _ if off => None,
+            let skip = schedule.drills_disabled || snapshot.locked;
+            let host = match &schedule.settings.drill_host {
+                _ if skip => None,
                 None => None,
                 // The same without the host, which is not let go of while a schedule names it.
                 // Beside an operation there it waits.
@@ -312,32 +319,32 @@ impl Backups {
                 },
             };
             let mut tx = self.store.begin().await?;
-            tx.set_next_drill(&schedule.id, next_drill(&schedule.given, now)).await?;
+            tx.set_next_drill(&schedule.id, next_drill(&schedule.settings, now)).await?;
             tx.commit().await?;
-            if off {
+            if skip {
                 continue;
             }
-            let row = AuditDraft::by_console("snapshot.drill", &snapshot.name);
-            let (id, actor) = (DrillId::from_random(self.random()), CONSOLE.to_owned());
-            self.begin_drill(Beginning { id, snapshot, host, actor }, row).await?;
+            let draft = AuditDraft::by_console("snapshot.drill", &snapshot.name);
+            let (id, actor) = (DrillId::from_random(self.random()), CONSOLE_ACTOR.to_owned());
+            self.spawn_drill(DrillSpec { id, snapshot, host, actor }, draft).await?;
         }
         Ok(())
     }
 }
 
 /// What is wrong with what came back; empty if it is what there was.
-fn difference(known: &Content, found: &Content) -> String {
-    if known == found {
+fn difference(expected: &ContentSummary, actual: &ContentSummary) -> String {
+    if expected == actual {
         return String::new();
     }
-    if known.keys != found.keys {
-        let found = counted(found.keys.0, "key");
-        return format!("The restored snapshot has {found}, but had {} when it was taken", known.keys);
+    if expected.keys != actual.keys {
+        let actual = pluralize(actual.keys.0, "key");
+        return format!("The restored snapshot has {actual}, but had {} when it was taken", expected.keys);
     }
     format!(
         "The restored values or revisions differ from those in the original snapshot: the checksum is {}, \
          expected {}",
-        found.digest, known.digest
+        actual.digest, expected.digest
     )
 }
 
@@ -346,8 +353,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_came_back_otherwise_is_told() {
-        let content = |keys, digest: &str| Content { keys: Wide(keys), digest: digest.into() };
+    fn difference_reports_key_count_and_checksum_mismatches() {
+        let content = |keys, digest: &str| ContentSummary { keys: JsonU64(keys), digest: digest.into() };
         assert_eq!(difference(&content(2, "a"), &content(2, "a")), "");
         assert!(difference(&content(2, "a"), &content(1, "b")).contains("1 key, but had 2"));
         assert!(difference(&content(2, "a"), &content(2, "b")).contains("checksum is b, expected a"));

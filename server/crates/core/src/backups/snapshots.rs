@@ -1,25 +1,25 @@
 //! Lists, protects and deletes snapshots. A snapshot is good only when all its files are in backup storage. It is not
 //! deleted while it is being read or an operation needs it.
 
+mod budget;
 mod bundle;
 pub(crate) mod calendar;
-mod check;
 mod files;
-mod hangs;
-mod marks;
+mod health;
+mod hung_storage;
 mod member;
-mod presence;
 mod readers;
-mod room;
+mod reverify;
+mod revision_marks;
 mod schedules;
-mod standing;
+mod startup_cleanup;
+mod storage_marker;
 mod stream;
 mod take;
-mod tidy;
 mod upload;
 
-pub use files::{Download, Wanted};
-pub(crate) use readers::Reading;
+pub use files::{Download, DownloadRange};
+pub(crate) use readers::SnapshotReadGuard;
 pub(crate) use schedules::{next_drill, next_run};
 pub use upload::NewUpload;
 
@@ -32,7 +32,7 @@ use crate::{
 use quorate_domain::{
     ClusterId, OperationId, ScheduleId, SnapshotId, Timestamp, VaultId,
     live::LiveMessage,
-    snapshots::{BackupHealth, Snapshot, SnapshotState, VaultPlace},
+    snapshots::{BackupHealth, Snapshot, SnapshotState, VaultLocation},
 };
 use quorate_store::{SnapshotFilter, StoreError};
 use std::{
@@ -45,37 +45,37 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// The most snapshots a page carries.
-const PAGE_MAX: u32 = 200;
+const MAX_PAGE_SIZE: u32 = 200;
 /// What a row says between the decision to delete it and its end.
 const BEING_DELETED: &str = "Deletion in progress; if this status persists, delete the snapshot again";
 
 /// What a running console knows of snapshots that are being taken or read.
 #[derive(Default)]
-pub(crate) struct SnapshotParts {
+pub(crate) struct SnapshotTracker {
     /// Who cancels one cancels its token.
     running: Mutex<BTreeMap<SnapshotId, CancellationToken>>,
     readers: readers::Readers,
     /// Failed ones that are being checked again.
-    checked: Mutex<BTreeSet<SnapshotId>>,
+    verifying: Mutex<BTreeSet<SnapshotId>>,
     /// Vaults that were not looked through yet since the start, or hang since then: nobody writes there before they answer.
-    untidied: Mutex<BTreeSet<VaultId>>,
+    suspended_vaults: Mutex<BTreeSet<VaultId>>,
     /// Runs of schedules that found nobody to ask: which, and since when they wait.
-    waiting: Mutex<BTreeMap<ScheduleId, (Timestamp, Timestamp)>>,
+    waiting_runs: Mutex<BTreeMap<ScheduleId, (Timestamp, Timestamp)>>,
     /// Downloads that are in the audit trail: a part that is asked for later belongs to one of them.
-    told: Mutex<BTreeMap<(String, SnapshotId), Timestamp>>,
+    audited_downloads: Mutex<BTreeMap<(String, SnapshotId), Timestamp>>,
     /// Moves whenever a row is not being taken any more, whoever saw to that: operations wait for it.
     ended: watch::Sender<u64>,
 }
 
-impl SnapshotParts {
+impl SnapshotTracker {
     /// Wakes who waits for one to end. After its row says so, because they look there.
-    fn tell_end(&self) {
+    fn notify_ended(&self) {
         self.ended.send_modify(|ended| *ended = ended.wrapping_add(1));
     }
 }
 
-pub(crate) fn locked<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Backups {
@@ -89,8 +89,8 @@ impl Backups {
         filter: &SnapshotFilter,
         limit: u32,
     ) -> Result<Vec<Snapshot>, CoreError> {
-        let filter = SnapshotFilter { seen: permit.actor().rights.seen(), ..filter.clone() };
-        Ok(self.store.snapshots(&filter, limit.clamp(1, PAGE_MAX)).await?)
+        let filter = SnapshotFilter { visibility: permit.actor().rights.visible_clusters(), ..filter.clone() };
+        Ok(self.store.snapshots(&filter, limit.clamp(1, MAX_PAGE_SIZE)).await?)
     }
 
     /// One snapshot.
@@ -121,20 +121,27 @@ impl Backups {
         &self,
         permit: &Permit<act::ViewSnapshots>,
     ) -> Result<Vec<(ClusterId, BackupHealth)>, CoreError> {
-        let mut all = self.all_backup_healths().await?;
-        all.retain(|(cluster, _)| permit.actor().rights.sees(cluster));
-        Ok(all)
+        let mut healths = self.all_backup_healths().await?;
+        healths.retain(|(cluster, _)| permit.actor().rights.can_see(cluster));
+        Ok(healths)
     }
 
     async fn health_of(&self, cluster: &ClusterId) -> Result<BackupHealth, CoreError> {
         let store = &self.store;
         let schedules = store.schedules_of(cluster).await?;
-        let good = store.newest_snapshot(cluster, Some(SnapshotState::Good)).await?;
+        let last_good = store.newest_snapshot(cluster, Some(SnapshotState::Good)).await?;
         let newest = store.newest_snapshot(cluster, None).await?;
-        let drilled = store.newest_drill(cluster, true).await?;
-        let drill = store.newest_drill(cluster, false).await?;
+        let last_good_drill = store.newest_drill(cluster, true).await?;
+        let last_drill = store.newest_drill(cluster, false).await?;
         let now = self.clock.now();
-        Ok(BackupHealth::of(&schedules, good.as_ref(), newest.as_ref(), drilled.as_ref(), drill.as_ref(), now))
+        Ok(BackupHealth::new(
+            &schedules,
+            last_good.as_ref(),
+            newest.as_ref(),
+            last_good_drill.as_ref(),
+            last_drill.as_ref(),
+            now,
+        ))
     }
 
     /// Retention leaves it alone from now on, or not any more.
@@ -153,7 +160,7 @@ impl Backups {
         tx.protect_snapshot(id, protected).await?;
         AuditDraft::by(permit.actor(), action, &row.name).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
-        self.tell_snapshot(id).await
+        self.publish_snapshot(id).await
     }
 
     /// Deletes a snapshot with everything that lies beside it. With `forget`, the console only forgets it: for one whose vault is gone for
@@ -166,50 +173,58 @@ impl Backups {
         &self,
         permit: &Permit<act::ManageSnapshots>,
         id: &SnapshotId,
-        forget: bool,
+        record_only: bool,
     ) -> Result<(), CoreError> {
         let row = self.snapshot_for(permit, id).await?;
         let draft = AuditDraft::by(permit.actor(), "snapshot.delete", &row.name);
-        if !forget {
-            return self.drop_snapshot(&row, Some(draft)).await;
+        if !record_only {
+            return self.delete_snapshot_and_files(&row, Some(draft)).await;
         }
-        let _leaving = self.leave(&row, false)?;
-        self.give_up(&row, Some(draft.detail("removed from the console; any files remain in backup storage"))).await?;
-        self.forget_row(&row.id).await
+        let _guard = self.lock_for_deletion(&row, false)?;
+        self.mark_deleting(&row, Some(draft.detail("removed from the console; any files remain in backup storage")))
+            .await?;
+        self.delete_snapshot_row(&row.id).await
     }
 
     /// The row says that it is gone before the bytes are: a console that dies in between leaves no good one without bytes. Without a draft
     /// it goes on with a deletion that broke off, which is in the audit trail.
-    pub(crate) async fn drop_snapshot(&self, row: &Snapshot, draft: Option<AuditDraft>) -> Result<(), CoreError> {
+    pub(crate) async fn delete_snapshot_and_files(
+        &self,
+        row: &Snapshot,
+        draft: Option<AuditDraft>,
+    ) -> Result<(), CoreError> {
         let vault = self.vault_row(&row.vault).await?;
-        let place = self.place(&vault).await?;
+        let storage = self.open_storage(&vault).await?;
         // Where the vault is not there, nothing would be deleted, and the bytes would come back without a row.
-        self.demand_vault_of(row, &vault.vault, &place).await?;
+        self.require_vault_of(row, &vault.vault, &storage).await?;
         // A local file that is open is read to its end although it has no name any more.
-        let unlinks = matches!(vault.vault.place, VaultPlace::Local { .. });
+        let is_local = matches!(vault.vault.location, VaultLocation::Local { .. });
         // First said, then looked: whoever reads looks the other way round.
-        let _leaving = self.leave(row, unlinks)?;
-        self.give_up(row, draft).await?;
-        if let Err(error) = room::delete_own(&place, &row.id, &row.name).await {
-            self.note_vault(&row.vault, &error.to_string()).await?;
+        let _guard = self.lock_for_deletion(row, is_local)?;
+        self.mark_deleting(row, draft).await?;
+        if let Err(error) = budget::delete_own_files(&storage, &row.id, &row.name).await {
+            self.set_vault_problem(&row.vault, &error.to_string()).await?;
             return Err(vault_problem(error));
         }
-        self.forget_row(&row.id).await
+        self.delete_snapshot_row(&row.id).await
     }
 
     /// From here on it is not good any more.
-    async fn give_up(&self, row: &Snapshot, draft: Option<AuditDraft>) -> Result<(), CoreError> {
+    async fn mark_deleting(&self, row: &Snapshot, draft: Option<AuditDraft>) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        if let Some(by) = tx.unfinished_operation_with(row.id.as_str()).await? {
-            return Err(CoreError::conflict(format!("Operation {by} needs {}; wait for it to finish", row.name)));
+        if let Some(operation) = tx.unfinished_operation_referencing(row.id.as_str()).await? {
+            return Err(CoreError::conflict(format!(
+                "Operation {operation} needs {}; wait for it to finish",
+                row.name
+            )));
         }
         let deleting = tx.is_deleting_snapshot(&row.id).await?;
         match tx.snapshot(&row.id).await? {
             None => return Err(CoreError::not_found("snapshot", &row.id)),
-            Some(now) if now.protected => {
+            Some(current) if current.protected => {
                 return Err(CoreError::conflict(format!("{} is protected; remove the protection first", row.name)));
             }
-            Some(now) if now.state == SnapshotState::Taking => {
+            Some(current) if current.state == SnapshotState::Taking => {
                 return Err(CoreError::conflict(format!("{} is still in progress; cancel it first", row.name)));
             }
             Some(_) if draft.is_none() && !deleting => {
@@ -228,7 +243,7 @@ impl Backups {
         Ok(())
     }
 
-    async fn forget_row(&self, id: &SnapshotId) -> Result<(), CoreError> {
+    async fn delete_snapshot_row(&self, id: &SnapshotId) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         tx.delete_snapshot(id).await?;
         tx.commit().await?;
@@ -237,19 +252,19 @@ impl Backups {
     }
 
     /// Where snapshots lie, decrypted, on their way to a host; whoever puts one there removes it.
-    pub(crate) fn scratch(&self) -> PathBuf {
+    pub(crate) fn scratch_dir(&self) -> PathBuf {
         self.config.data_dir.join("scratch")
     }
 
     /// Removes what an operation that has ended left there: one that was handed over never came to its own removal.
     pub(crate) async fn clear_scratch_of(&self, operation: &OperationId) -> io::Result<()> {
-        let mut left = match tokio::fs::read_dir(self.scratch()).await {
+        let mut entries = match tokio::fs::read_dir(self.scratch_dir()).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            left => left?,
+            entries => entries?,
         };
-        let own = format!("{operation}-");
-        while let Some(entry) = left.next_entry().await? {
-            if entry.file_name().as_encoded_bytes().starts_with(own.as_bytes()) {
+        let prefix = format!("{operation}-");
+        while let Some(entry) = entries.next_entry().await? {
+            if entry.file_name().as_encoded_bytes().starts_with(prefix.as_bytes()) {
                 tokio::fs::remove_file(entry.path()).await?;
             }
         }
@@ -267,12 +282,12 @@ impl Backups {
         id: &SnapshotId,
     ) -> Result<Snapshot, CoreError> {
         let row = self.snapshot_row(id).await?;
-        permit.reaches(row.whose(), || CoreError::not_found("snapshot", id))?;
+        permit.ensure_covers(row.owning_cluster(), || CoreError::not_found("snapshot", id))?;
         Ok(row)
     }
 
     /// Shows tabs a snapshot as its row is now.
-    pub(crate) async fn tell_snapshot(&self, id: &SnapshotId) -> Result<Snapshot, CoreError> {
+    pub(crate) async fn publish_snapshot(&self, id: &SnapshotId) -> Result<Snapshot, CoreError> {
         let snapshot = self.snapshot_row(id).await?;
         self.publish(LiveMessage::Snapshot { snapshot: Box::new(snapshot.clone()) });
         Ok(snapshot)
@@ -280,7 +295,7 @@ impl Backups {
 }
 
 /// A change of a row that is not there (any more) is nothing to stop at.
-fn unless_gone(result: Result<(), StoreError>) -> Result<(), CoreError> {
+fn ignore_not_found(result: Result<(), StoreError>) -> Result<(), CoreError> {
     match result {
         Ok(()) | Err(StoreError::NotFound { .. }) => Ok(()),
         Err(error) => Err(error.into()),

@@ -8,7 +8,7 @@ use crate::{
     permit::{Permit, act},
 };
 use quorate_domain::{Problem, SecretId};
-use quorate_etcd::{Access, Material};
+use quorate_etcd::{Access, RawCredentials};
 use quorate_store::CLUSTER_ACCESS;
 
 impl Clusters {
@@ -16,31 +16,31 @@ impl Clusters {
     ///
     /// # Errors
     /// `Invalid` at `ca`, `certificate`, `key`, `user` or `password`: it does not fit together.
-    pub async fn keep_access(
+    pub async fn store_credentials(
         &self,
         permit: &Permit<act::RunDangerous>,
-        material: &Material,
+        material: &RawCredentials,
     ) -> Result<SecretId, CoreError> {
         if material.is_empty() {
             return Err(Problem::field("ca", "Enter certificates, or a user name and password").into());
         }
-        material.access().map_err(|bad| Problem::field(bad.field, bad.message))?;
+        material.access().map_err(|invalid| Problem::field(invalid.field, invalid.message))?;
         let (id, now) = (SecretId::from_random(self.random()), self.clock.now());
-        let given = [("certificates", !material.ca.trim().is_empty()), ("login", !material.user.trim().is_empty())];
-        let given: Vec<&str> = given.into_iter().filter(|(_, there)| *there).map(|(what, _)| what).collect();
+        let kinds = [("certificates", !material.ca.trim().is_empty()), ("login", !material.user.trim().is_empty())];
+        let kinds: Vec<&str> = kinds.into_iter().filter(|(_, present)| *present).map(|(kind, _)| kind).collect();
         let mut tx = self.store.begin().await?;
         tx.put_secret(&id, CLUSTER_ACCESS, &material.to_text(), now).await?;
-        let row = AuditDraft::by(permit.actor(), "credentials.keep", id.as_str()).detail(&given.join(", "));
-        row.write(&mut tx, now).await?;
+        let draft = AuditDraft::by(permit.actor(), "credentials.keep", id.as_str()).detail(&kinds.join(", "));
+        draft.write(&mut tx, now).await?;
         tx.commit().await?;
         Ok(id)
     }
 
     /// A kept access, unsealed.
-    pub(crate) async fn access(&self, id: &SecretId) -> Result<Access, String> {
+    pub(crate) async fn load_credentials(&self, id: &SecretId) -> Result<Access, String> {
         let text = self.store.secret(id, CLUSTER_ACCESS).await.map_err(|error| crate::error::chain(&error))?;
         let text =
             text.ok_or("the cluster's credentials are no longer stored: enter them under Actions → Connection")?;
-        Material::read(&text)?.access().map_err(|bad| bad.message)
+        RawCredentials::from_text(&text)?.access().map_err(|invalid| invalid.message)
     }
 }

@@ -9,7 +9,7 @@ use crate::{
 use quorate_domain::{
     ClusterId, HostId, Problem, ProblemKind,
     cluster::{ClusterRecord, ClusterView},
-    fleet::{ClusterNotes, Filter, SavedFilter, searched, tidy_labels},
+    fleet::{ClusterNotes, Filter, SavedFilter, normalize_labels, search_text},
     trend::Trend,
 };
 use std::{collections::BTreeMap, sync::Arc};
@@ -41,7 +41,7 @@ impl Clusters {
         filter: &str,
     ) -> Result<(Vec<Arc<ClusterView>>, usize), CoreError> {
         let mut views = self.live()?.views();
-        views.retain(|view| permit.actor().rights.sees(&view.id));
+        views.retain(|view| permit.actor().rights.can_see(&view.id));
         let (total, filter) = (views.len(), Filter::parse(filter));
         if !filter.is_empty() {
             let names: BTreeMap<_, _> = self.store.host_names().await?.into_iter().collect();
@@ -49,7 +49,7 @@ impl Clusters {
             views.retain(|view| {
                 let hosts = view.members.iter().filter_map(|member| names.get_key_value(member.host.as_ref()?));
                 let hosts: Vec<_> = hosts.map(|(id, name)| (id.clone(), name.clone())).collect();
-                filter.matches(&view.notes.labels, &searched(view, now, &hosts))
+                filter.matches(&view.notes.labels, &search_text(view, now, &hosts))
             });
         }
         Ok((views, total))
@@ -69,22 +69,22 @@ impl Clusters {
     /// `NotFound`; `Invalid` at `labels`.
     pub async fn set_labels(
         &self,
-        permit: &Permit<act::TendClusters>,
+        permit: &Permit<act::ConfigureClusters>,
         labels: &[String],
     ) -> Result<Vec<String>, CoreError> {
         let id = permit.cluster()?;
         let record = self.record_of(id).await?;
-        let labels = tidy_labels(labels).map_err(|why| Problem::field("labels", why))?;
+        let labels = normalize_labels(labels).map_err(|reason| Problem::field("labels", reason))?;
         let mut tx = self.store.begin().await?;
         tx.set_labels(id, &labels).await?;
-        let said = if labels.is_empty() { "none".to_owned() } else { labels.join(", ") };
+        let detail = if labels.is_empty() { "none".to_owned() } else { labels.join(", ") };
         AuditDraft::by(permit.actor(), "cluster.labels", &record.name)
-            .detail(&said)
+            .detail(&detail)
             .write(&mut tx, self.clock.now())
             .await?;
         let notes = tx.notes_of(id).await?;
         tx.commit().await?;
-        self.show_notes(id, notes);
+        self.publish_notes(id, notes);
         Ok(labels)
     }
 
@@ -105,19 +105,19 @@ impl Clusters {
         permit: &Permit<act::ViewClusters>,
         filter: SavedFilter,
     ) -> Result<Vec<SavedFilter>, CoreError> {
-        let filter = filter.tidy().map_err(Problem::invalid)?;
+        let filter = filter.normalize().map_err(Problem::invalid)?;
         let user = &permit.actor().user;
         let mut tx = self.store.begin().await?;
         tx.save_filter(user, &filter).await?;
-        let all = tx.saved_filters(user).await?;
-        if all.len() > SavedFilter::MOST {
-            let full = format!("You have reached the limit of {} saved filters", SavedFilter::MOST);
-            return Err(Problem::new(ProblemKind::Conflict, full).with_detail("Delete a filter first.").into());
+        let filters = tx.saved_filters(user).await?;
+        if filters.len() > SavedFilter::MAX_PER_USER {
+            let title = format!("You have reached the limit of {} saved filters", SavedFilter::MAX_PER_USER);
+            return Err(Problem::new(ProblemKind::Conflict, title).with_detail("Delete a filter first.").into());
         }
         let draft = AuditDraft::by(permit.actor(), "filter.save", &filter.name).detail(&filter.query);
         draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
-        Ok(all)
+        Ok(filters)
     }
 
     /// Drops a filter of the permit's holder; answers those that are left.
@@ -132,10 +132,10 @@ impl Clusters {
         let user = &permit.actor().user;
         let mut tx = self.store.begin().await?;
         tx.delete_filter(user, name).await?;
-        let left = tx.saved_filters(user).await?;
+        let remaining = tx.saved_filters(user).await?;
         AuditDraft::by(permit.actor(), "filter.delete", name).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
-        Ok(left)
+        Ok(remaining)
     }
 
     /// The last hour of the permit's cluster, in steps of so many seconds: rounded to tens, from ten to half an hour.
@@ -160,18 +160,18 @@ impl Clusters {
         Ok(())
     }
 
-    pub(crate) fn show_notes(&self, id: &ClusterId, notes: ClusterNotes) {
+    pub(crate) fn publish_notes(&self, id: &ClusterId, notes: ClusterNotes) {
         if let Ok(live) = self.live() {
             live.set_notes(id, notes);
         }
     }
 
     /// Shows what is noted about a cluster that begins to be watched.
-    pub(crate) fn show_notes_soon(&self, id: &ClusterId) {
+    pub(crate) fn publish_notes_soon(&self, id: &ClusterId) {
         let (service, id) = (self.clone(), id.clone());
         tokio::spawn(async move {
             match service.store.notes_of(&id).await {
-                Ok(notes) => service.show_notes(&id, notes),
+                Ok(notes) => service.publish_notes(&id, notes),
                 Err(error) => {
                     tracing::warn!(cluster = %id, error = chain(&error), "cannot read the labels and maintenance window of a cluster")
                 }

@@ -15,20 +15,20 @@ use quorate_domain::{
     live::LiveMessage,
 };
 use quorate_etcd::LogLine;
-use quorate_remote::{JournalEntry, JournalFrom};
+use quorate_remote::{JournalEntry, JournalStart};
 use std::time::Duration;
 use tokio::{sync::mpsc, time::sleep};
 
 /// What a follower shows of the time before it came.
-const BEFORE: u32 = 200;
+const INITIAL_LINES: u32 = 200;
 /// The most lines of one member that one request gets.
-const MOST: u32 = 5000;
+const MAX_LINES: u32 = 5000;
 /// How often the next lines are asked for.
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How soon a host that could not be read is asked again.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Readings that wait for a slow tab.
-const WAITING: usize = 4;
+const BUFFERED_BATCHES: usize = 4;
 
 impl Clusters {
     /// The last `lines` (at most 5000) of each member of the permit's cluster, or of `member` alone; with `after`, a cursor of
@@ -44,19 +44,19 @@ impl Clusters {
         lines: u32,
     ) -> Result<Vec<MemberJournal>, CoreError> {
         let record = self.journal_record(permit).await?;
-        let wanted: Vec<ClusterMemberRecord> =
+        let selected: Vec<ClusterMemberRecord> =
             record.members.into_iter().filter(|m| member.is_none_or(|name| m.name == name)).collect();
-        if wanted.is_empty() {
+        if selected.is_empty() {
             return Err(Problem::field("member", format!("{} has no member with this name", record.name)).into());
         }
         let from = match after {
             Some(_) if member.is_none() => {
                 return Err(Problem::field("after", "Specify the member that the cursor belongs to").into());
             }
-            Some(cursor) => JournalFrom::After(cursor),
-            None => JournalFrom::Last(lines.clamp(1, MOST)),
+            Some(cursor) => JournalStart::After(cursor),
+            None => JournalStart::Last(lines.clamp(1, MAX_LINES)),
         };
-        Ok(join_all(wanted.iter().map(|member| self.journal(member, &from))).await)
+        Ok(join_all(selected.iter().map(|member| self.journal(member, &from))).await)
     }
 
     /// Follows the journals of the permit's cluster on a tab's stream, in place of those it followed before.
@@ -69,11 +69,11 @@ impl Clusters {
         stream: &mut LiveSubscription,
     ) -> Result<(), CoreError> {
         let record = self.journal_record(permit).await?;
-        let (news, heard) = mpsc::channel(WAITING);
+        let (sender, receiver) = mpsc::channel(BUFFERED_BATCHES);
         for member in record.members {
-            tokio::spawn(self.clone().follow(record.id.clone(), member, news.clone()));
+            tokio::spawn(self.clone().follow(record.id.clone(), member, sender.clone()));
         }
-        stream.read_along(heard);
+        stream.attach_channel(receiver);
         Ok(())
     }
 
@@ -82,33 +82,33 @@ impl Clusters {
         self.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))
     }
 
-    async fn follow(self, cluster: ClusterId, member: ClusterMemberRecord, news: mpsc::Sender<LiveMessage>) {
-        let mut from = JournalFrom::Last(BEFORE);
-        let mut told = None;
+    async fn follow(self, cluster: ClusterId, member: ClusterMemberRecord, sender: mpsc::Sender<LiveMessage>) {
+        let mut from = JournalStart::Last(INITIAL_LINES);
+        let mut last_problem = None;
         loop {
             let journal = self.journal(&member, &from).await;
             if let Some(cursor) = &journal.cursor {
-                from = JournalFrom::After(cursor.clone());
+                from = JournalStart::After(cursor.clone());
             }
             let failed = journal.problem.is_some();
-            let changed = told.as_ref() != Some(&journal.problem);
-            told = Some(journal.problem.clone());
+            let changed = last_problem.as_ref() != Some(&journal.problem);
+            last_problem = Some(journal.problem.clone());
             if (changed || !journal.lines.is_empty())
-                && news.send(LiveMessage::Journal { cluster: cluster.clone(), journal }).await.is_err()
+                && sender.send(LiveMessage::Journal { cluster: cluster.clone(), journal }).await.is_err()
             {
                 return;
             }
             tokio::select! {
-                () = news.closed() => return,
-                () = sleep(if failed { AGAIN } else { EVERY }) => {}
+                () = sender.closed() => return,
+                () = sleep(if failed { RETRY_DELAY } else { POLL_INTERVAL }) => {}
             }
         }
     }
 
-    async fn journal(&self, member: &ClusterMemberRecord, from: &JournalFrom) -> MemberJournal {
+    async fn journal(&self, member: &ClusterMemberRecord, from: &JournalStart) -> MemberJournal {
         let read = async {
             let host = member.host.as_ref().ok_or("no host is registered for this member")?;
-            member.layout.steerable()?;
+            member.layout.check_controllable()?;
             let host = self.hosts.connected(host).await?;
             let entries = host.journal(&member.layout.unit, from).await.map_err(|error| error.to_string())?;
             Ok::<_, String>(entries)
@@ -128,7 +128,7 @@ impl Clusters {
 }
 
 fn line(entry: JournalEntry) -> JournalLine {
-    let LogLine { level, text, fields, explanation } = LogLine::read(&entry.message, entry.priority);
+    let LogLine { level, text, fields, explanation } = LogLine::parse(&entry.message, entry.priority);
     let at = Timestamp(i64::try_from(entry.micros / 1000).unwrap_or(i64::MAX));
     JournalLine { at, level, text, fields, explanation }
 }

@@ -10,26 +10,23 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, Problem, ProblemKind, UserId,
-    fleet::{Maintenance, NewMaintenance, Phase},
+    fleet::{Maintenance, MaintenancePhase, NewMaintenance},
 };
 use std::time::Duration;
 
 /// How often it is looked for one whose time is over.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-fn words(maintenance: &Maintenance) -> String {
+fn describe_window(maintenance: &Maintenance) -> String {
     let Maintenance { from, until, reason, .. } = maintenance;
     format!("{} to {}: {reason}", from.to_utc_text(), until.to_utc_text())
 }
 
 impl Clusters {
     pub(crate) fn start_maintenance_expiry_job(&self, jobs: &Jobs) {
-        jobs.every(
-            "maintenance_expiry",
-            LOOK_EVERY,
-            self,
-            |service| async move { service.end_over_maintenance().await },
-        );
+        jobs.every("maintenance_expiry", EXPIRY_CHECK_INTERVAL, self, |service| async move {
+            service.end_expired_maintenance().await
+        });
     }
 
     /// Puts the permit's cluster under maintenance of the permit's holder, in place of one of theirs.
@@ -38,24 +35,26 @@ impl Clusters {
     /// `NotFound`; `Invalid` at `from`, `until` or `reason`; `Conflict` while somebody else has it under maintenance.
     pub async fn set_maintenance(
         &self,
-        permit: &Permit<act::TendClusters>,
+        permit: &Permit<act::ConfigureClusters>,
         new: NewMaintenance,
     ) -> Result<Maintenance, CoreError> {
         let id = permit.cluster()?;
         let record = self.record_of(id).await?;
         let (actor, now) = (permit.actor(), self.clock.now());
-        let maintenance = new.set_by(actor.label(), actor.user.clone(), now).map_err(Problem::invalid)?;
+        let maintenance = new.into_window(actor.label(), actor.user.clone(), now).map_err(Problem::invalid)?;
         let mut tx = self.store.begin().await?;
         let mut notes = tx.notes_of(id).await?;
-        if let Some(other) = notes.maintenance.filter(|m| m.phase(now) != Phase::Over && m.user != actor.user) {
-            return Err(kept_off(&record.name, &other).into());
+        if let Some(other) =
+            notes.maintenance.filter(|m| m.phase(now) != MaintenancePhase::Ended && m.user != actor.user)
+        {
+            return Err(maintenance_conflict(&record.name, &other).into());
         }
         tx.set_maintenance(id, Some(&maintenance)).await?;
-        let draft = AuditDraft::by(actor, "maintenance.begin", &record.name).detail(&words(&maintenance));
+        let draft = AuditDraft::by(actor, "maintenance.begin", &record.name).detail(&describe_window(&maintenance));
         draft.write(&mut tx, now).await?;
         tx.commit().await?;
         notes.maintenance = Some(maintenance.clone());
-        self.show_notes(id, notes);
+        self.publish_notes(id, notes);
         Ok(maintenance)
     }
 
@@ -63,11 +62,11 @@ impl Clusters {
     ///
     /// # Errors
     /// `NotFound` for the cluster, or when there is none.
-    pub async fn end_maintenance(&self, permit: &Permit<act::TendClusters>) -> Result<(), CoreError> {
+    pub async fn end_maintenance(&self, permit: &Permit<act::ConfigureClusters>) -> Result<(), CoreError> {
         let id = permit.cluster()?;
         let record = self.record_of(id).await?;
         let draft = AuditDraft::by(permit.actor(), "maintenance.end", &record.name);
-        if !self.end_if(id, draft, |_| true).await? {
+        if !self.end_maintenance_if(id, draft, |_| true).await? {
             return Err(
                 Problem::new(ProblemKind::NotFound, format!("{} has no maintenance window", record.name)).into()
             );
@@ -75,26 +74,29 @@ impl Clusters {
         Ok(())
     }
 
-    async fn end_if(
+    async fn end_maintenance_if(
         &self,
         id: &ClusterId,
         draft: AuditDraft,
-        ends: impl FnOnce(&Maintenance) -> bool,
+        should_end: impl FnOnce(&Maintenance) -> bool,
     ) -> Result<bool, CoreError> {
         let mut tx = self.store.begin().await?;
         let mut notes = tx.notes_of(id).await?;
-        let Some(old) = notes.maintenance.take().filter(ends) else { return Ok(false) };
+        let Some(old) = notes.maintenance.take().filter(should_end) else { return Ok(false) };
         tx.set_maintenance(id, None).await?;
-        draft.detail(&format!("set by {}, {}", old.actor, words(&old))).write(&mut tx, self.clock.now()).await?;
+        draft
+            .detail(&format!("set by {}, {}", old.actor, describe_window(&old)))
+            .write(&mut tx, self.clock.now())
+            .await?;
         tx.commit().await?;
-        self.show_notes(id, notes);
+        self.publish_notes(id, notes);
         Ok(true)
     }
 
     /// The maintenance of a cluster that goes on now.
     pub(crate) async fn maintenance_of(&self, id: &ClusterId) -> Result<Option<Maintenance>, CoreError> {
         let now = self.clock.now();
-        Ok(self.store.notes_of(id).await?.maintenance.filter(|m| m.phase(now) == Phase::Active))
+        Ok(self.store.notes_of(id).await?.maintenance.filter(|m| m.phase(now) == MaintenancePhase::Active))
     }
 
     /// Whether `user` may start an operation on a cluster, or let one go on that rests, as far as maintenance goes.
@@ -103,17 +105,18 @@ impl Clusters {
     /// `Conflict` while it is under maintenance of another user.
     pub(crate) async fn check_maintenance(&self, id: &ClusterId, name: &str, user: &UserId) -> Result<(), CoreError> {
         match self.maintenance_of(id).await? {
-            Some(other) if other.user != *user => Err(kept_off(name, &other).into()),
+            Some(other) if other.user != *user => Err(maintenance_conflict(name, &other).into()),
             _ => Ok(()),
         }
     }
 
-    async fn end_over_maintenance(&self) -> Result<(), CoreError> {
+    async fn end_expired_maintenance(&self) -> Result<(), CoreError> {
         let (live, now) = (self.live()?, self.clock.now());
-        let over = |m: &Maintenance| m.phase(now) == Phase::Over;
+        let is_expired = |m: &Maintenance| m.phase(now) == MaintenancePhase::Ended;
         for view in live.views() {
-            if view.notes.maintenance.as_ref().is_some_and(over) {
-                self.end_if(&view.id, AuditDraft::by_console("maintenance.end", &view.name), over).await?;
+            if view.notes.maintenance.as_ref().is_some_and(is_expired) {
+                self.end_maintenance_if(&view.id, AuditDraft::by_console("maintenance.end", &view.name), is_expired)
+                    .await?;
             }
         }
         Ok(())
@@ -121,9 +124,13 @@ impl Clusters {
 }
 
 /// Why somebody else has to wait.
-fn kept_off(name: &str, by: &Maintenance) -> Problem {
-    let title =
-        format!("{} has a maintenance window on {name} until {}: {}", by.actor, by.until.to_utc_text(), by.reason);
+fn maintenance_conflict(name: &str, window: &Maintenance) -> Problem {
+    let title = format!(
+        "{} has a maintenance window on {name} until {}: {}",
+        window.actor,
+        window.until.to_utc_text(),
+        window.reason
+    );
     Problem::new(ProblemKind::Conflict, title).with_detail(
         "Wait, contact that user, or end the maintenance window on the cluster page. Ending it is recorded in \
          the audit log.",

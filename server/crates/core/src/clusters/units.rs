@@ -10,30 +10,29 @@ use quorate_remote::Command;
 use std::time::Duration;
 
 /// How often the units of all members are asked for.
-const UNITS_EVERY: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_secs(15);
 const UNIT_DEADLINE: Duration = Duration::from_secs(5);
 /// Limits the SSH commands and database queries that one run has under way.
-const CLUSTERS_AT_ONCE: usize = 64;
+const MAX_CONCURRENT_CLUSTERS: usize = 64;
 
 impl Clusters {
     pub(crate) fn start_unit_state_job(&self, jobs: &Jobs) {
-        jobs.every("unit_state", UNITS_EVERY, self, |service| async move {
+        jobs.every("unit_state", POLL_INTERVAL, self, |service| async move {
             let service = &service;
-            let check =
-                |cluster: ClusterRecord| async move { service.look_at_units(&cluster.id, units(&cluster)).await };
-            stream::iter(service.store.clusters().await?).for_each_concurrent(CLUSTERS_AT_ONCE, check).await;
+            let check = |cluster: ClusterRecord| async move { service.poll_units(&cluster.id, units(&cluster)).await };
+            stream::iter(service.store.clusters().await?).for_each_concurrent(MAX_CONCURRENT_CLUSTERS, check).await;
             Ok(())
         });
     }
 
-    pub(crate) async fn look_at_units(&self, cluster: &ClusterId, units: Vec<(HostId, String)>) {
-        let found = join_all(units.into_iter().map(|(host, unit)| async move {
+    pub(crate) async fn poll_units(&self, cluster: &ClusterId, units: Vec<(HostId, String)>) {
+        let states = join_all(units.into_iter().map(|(host, unit)| async move {
             let unit = tokio::time::timeout(UNIT_DEADLINE, self.unit_state(&host, &unit)).await.ok()??;
             Some((host, unit))
         }))
         .await;
         if let Ok(live) = self.live() {
-            live.set_units(cluster, found.into_iter().flatten());
+            live.set_units(cluster, states.into_iter().flatten());
         }
     }
 
@@ -66,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn systemctl_show_becomes_a_unit_state() {
+    fn parses_systemctl_show_output() {
         let at = quorate_domain::Timestamp(1);
         let unit = parse("ActiveState=active\nUnitFileState=enabled\n", at);
         assert_eq!(unit, UnitState { active: "active".into(), enabled: true, taken_at: at });

@@ -2,7 +2,7 @@
 
 use crate::{clusters::Clusters, error::CoreError};
 use quorate_domain::{ClusterId, SecretId};
-use quorate_etcd::Material;
+use quorate_etcd::RawCredentials;
 use quorate_store::CLUSTER_ACCESS;
 
 impl Clusters {
@@ -12,14 +12,19 @@ impl Clusters {
         &self,
         cluster: &ClusterId,
         id: &SecretId,
-        change: impl FnOnce(&mut Material) -> Result<(), CoreError> + Send,
+        change: impl FnOnce(&mut RawCredentials) -> Result<(), CoreError> + Send,
     ) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         let before = tx.secret(id, CLUSTER_ACCESS).await?;
-        let before = before.as_ref().map(Material::read).transpose().map_err(CoreError::internal)?.unwrap_or_default();
+        let before = before
+            .as_ref()
+            .map(RawCredentials::from_text)
+            .transpose()
+            .map_err(CoreError::internal)?
+            .unwrap_or_default();
         let mut after = before.clone();
         change(&mut after)?;
-        after.access().map_err(|bad| CoreError::conflict(bad.message))?;
+        after.access().map_err(|invalid| CoreError::conflict(invalid.message))?;
 
         let mut others = tx.clusters().await?;
         others.retain(|other| other.id != *cluster && other.access.as_ref() == Some(id));

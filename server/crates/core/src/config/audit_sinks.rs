@@ -10,7 +10,7 @@ use url::{Host, Url};
 
 /// How lines reach a syslog server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SyslogBy {
+pub enum SyslogTransport {
     /// One datagram a row (RFC 5426). Nobody hears of lost ones.
     Udp,
     /// Rows with their length before them (RFC 6587) over TCP.
@@ -23,7 +23,7 @@ pub enum SyslogBy {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyslogServer {
     /// How.
-    pub by: SyslogBy,
+    pub transport: SyslogTransport,
     /// Name or address.
     pub host: String,
     /// Port.
@@ -34,34 +34,34 @@ impl FromStr for SyslogServer {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || {
+        let invalid = || {
             format!(
                 "Invalid syslog server '{text}'; use udp://HOST[:514], tcp://HOST[:601] or tls://HOST[:6514], \
                  without a path"
             )
         };
-        let url: Url = text.parse().map_err(|_| wrong())?;
-        let (by, port) = match url.scheme() {
-            "udp" => (SyslogBy::Udp, 514),
-            "tcp" => (SyslogBy::Tcp, 601),
-            "tls" => (SyslogBy::Tls, 6514),
-            _ => return Err(wrong()),
+        let url: Url = text.parse().map_err(|_| invalid())?;
+        let (transport, port) = match url.scheme() {
+            "udp" => (SyslogTransport::Udp, 514),
+            "tcp" => (SyslogTransport::Tcp, 601),
+            "tls" => (SyslogTransport::Tls, 6514),
+            _ => return Err(invalid()),
         };
-        let host = url.host_str().filter(|host| !host.is_empty()).ok_or_else(wrong)?;
-        let more = !matches!(url.path(), "" | "/") || url.query().is_some() || url.fragment().is_some();
-        if more || !url.username().is_empty() || url.password().is_some() {
-            return Err(wrong());
+        let host = url.host_str().filter(|host| !host.is_empty()).ok_or_else(invalid)?;
+        let has_extra_parts = !matches!(url.path(), "" | "/") || url.query().is_some() || url.fragment().is_some();
+        if has_extra_parts || !url.username().is_empty() || url.password().is_some() {
+            return Err(invalid());
         }
-        Ok(Self { by, host: host.trim_matches(['[', ']']).to_owned(), port: url.port().unwrap_or(port) })
+        Ok(Self { transport, host: host.trim_matches(['[', ']']).to_owned(), port: url.port().unwrap_or(port) })
     }
 }
 
 impl fmt::Display for SyslogServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = match self.by {
-            SyslogBy::Udp => "udp",
-            SyslogBy::Tcp => "tcp",
-            SyslogBy::Tls => "tls",
+        let scheme = match self.transport {
+            SyslogTransport::Udp => "udp",
+            SyslogTransport::Tcp => "tcp",
+            SyslogTransport::Tls => "tls",
         };
         if self.host.contains(':') {
             write!(f, "{scheme}://[{}]:{}", self.host, self.port)
@@ -92,19 +92,19 @@ impl FromStr for WebhookUrl {
 
     fn from_str(text: &str) -> Result<Self, String> {
         // What was written is not repeated: a path can be a secret.
-        let wrong = || {
+        let invalid = || {
             "The webhook must be an https:// URL without credentials (http:// is allowed only for localhost)".to_owned()
         };
-        let url: Url = text.parse().map_err(|_| wrong())?;
-        let here = match url.host() {
+        let url: Url = text.parse().map_err(|_| invalid())?;
+        let is_loopback = match url.host() {
             Some(Host::Ipv4(address)) => address.is_loopback(),
             Some(Host::Ipv6(address)) => address.is_loopback(),
             Some(Host::Domain(name)) => name == "localhost",
-            None => return Err(wrong()),
+            None => return Err(invalid()),
         };
-        let login = !url.username().is_empty() || url.password().is_some();
-        if login || !(url.scheme() == "https" || (url.scheme() == "http" && here)) {
-            return Err(wrong());
+        let has_credentials = !url.username().is_empty() || url.password().is_some();
+        if has_credentials || !(url.scheme() == "https" || (url.scheme() == "http" && is_loopback)) {
+            return Err(invalid());
         }
         Ok(Self(url))
     }
@@ -142,7 +142,7 @@ pub enum AuditSink {
         /// Which.
         server: SyslogServer,
         /// The only authorities (PEM) that may vouch for it, instead of the system's.
-        authorities: Option<String>,
+        ca_pem: Option<String>,
     },
     /// A URL that takes batches.
     Webhook {
@@ -151,7 +151,7 @@ pub enum AuditSink {
         /// What batches are signed with.
         secret: SecretString,
         /// The only authorities (PEM) that may vouch for it, instead of the system's.
-        authorities: Option<String>,
+        ca_pem: Option<String>,
     },
 }
 
@@ -172,16 +172,16 @@ impl AuditSink {
 
     /// The name of its cursor: another place begins with the first row.
     pub(crate) fn id(&self) -> String {
-        let whole = match self {
+        let destination = match self {
             Self::Syslog { server, .. } => server.to_string(),
             Self::Webhook { url, .. } => url.0.to_string(),
         };
-        hex::encode(&Sha256::digest(whole.as_bytes())[..12])
+        hex::encode(&Sha256::digest(destination.as_bytes())[..12])
     }
 }
 
 /// Why rows did not arrive, in words that may be shown.
-pub(crate) fn failure(title: impl Into<String>) -> Problem {
+pub(crate) fn delivery_problem(title: impl Into<String>) -> Problem {
     Problem::new(quorate_domain::ProblemKind::Unreachable, title)
 }
 
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_syslog_server_has_its_usual_port_and_no_path() {
+    fn syslog_url_has_a_default_port_and_no_path() {
         let text = |text: &str| text.parse::<SyslogServer>().map(|server| server.to_string());
         assert_eq!(text("udp://10.0.0.5").expect("udp"), "udp://10.0.0.5:514");
         assert_eq!(text("tcp://log.example.net:1514").expect("tcp"), "tcp://log.example.net:1514");
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_webhook_goes_over_tls_or_stays_on_this_machine() {
+    fn webhook_url_requires_https_except_for_loopback() {
         for good in
             ["https://siem.example.net/in/s3cret", "http://127.0.0.1:9/x", "http://localhost:9", "http://[::1]:9/"]
         {
@@ -214,9 +214,9 @@ mod tests {
     }
 
     #[test]
-    fn what_a_path_holds_is_not_shown() {
+    fn webhook_path_is_never_displayed() {
         let url: WebhookUrl = "https://siem.example.net/in/s3cret".parse().expect("a url");
-        let sink = AuditSink::Webhook { url: url.clone(), secret: SecretString::from("x"), authorities: None };
+        let sink = AuditSink::Webhook { url: url.clone(), secret: SecretString::from("x"), ca_pem: None };
         assert!(!format!("{url:?} {sink:?} {} {}", sink.target(), sink.id()).contains("s3cret"));
         assert_eq!(sink.target(), "https://siem.example.net");
     }

@@ -23,7 +23,7 @@ impl Console {
         if cached.len() <= QUERY_LIMIT {
             return self.backups.backup_healths(permit).await;
         }
-        let seen = cached.iter().filter(|(id, _)| permit.actor().rights.sees(id));
-        Ok(seen.map(|(id, health)| (id.clone(), health.clone())).collect())
+        let visible = cached.iter().filter(|(id, _)| permit.actor().rights.can_see(id));
+        Ok(visible.map(|(id, health)| (id.clone(), health.clone())).collect())
     }
 }

@@ -5,34 +5,34 @@ use crate::{
     audit::AuditDraft,
     backups::{
         console_backups,
-        restore_marker::{RESTORED, Remembered},
+        restore_marker::{RESTORED_SETTING, RestoreMarker},
         snapshots::{next_drill, next_run},
     },
     console::Console,
     error::{CoreError, chain},
-    operations::approvals::void_all,
+    operations::approvals::void_open_requests,
 };
 use quorate_domain::{
     HostTaskId, OperationId, Timestamp,
-    console_backup::{ConsoleSchedule, Restored},
+    console_backup::{ConsoleRestore, ConsoleSchedule},
     operation::{LogKind, Progress},
+    plural::pluralize,
     snapshots::Schedule,
-    words::counted,
 };
 use quorate_store::{OperationRow, Tx};
 
 /// What a snapshot's row says that was being taken when the copy was made: it may have become good since, so its bytes stay.
-const TAKEN_SINCE: &str = "The console was restored from a console backup taken while this snapshot was in progress, so the result is \
+const UNKNOWN_SNAPSHOT_MESSAGE: &str = "The console was restored from a console backup taken while this snapshot was in progress, so the result is \
  unknown. Check the backup storage before you delete the snapshot";
 
 /// What a request for approval says that was open when the copy was made: it may have been decided since.
-const RESTORED_SINCE: &str = "the console was restored from a console backup";
+const VOID_REASON: &str = "the console was restored from a console backup";
 
 /// What was restored, and what of it waits for a person.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AfterRestore {
     /// When the copy was made.
-    pub backup_of: Timestamp,
+    pub backup_time: Timestamp,
     /// The release that made it; empty if the copy does not say.
     pub release: String,
     /// Operations that were unfinished then, with their titles; each rests now.
@@ -48,17 +48,17 @@ impl Console {
     ///
     /// # Errors
     /// The storage failed; nothing was changed then.
-    pub async fn settle_restored(&self) -> Result<Option<AfterRestore>, CoreError> {
+    pub async fn prepare_restored_database(&self) -> Result<Option<AfterRestore>, CoreError> {
         let store = &self.store;
-        let Some(stamp) = store.copy_stamp().await? else { return Ok(None) };
+        let Some(stamp) = store.backup_stamp().await? else { return Ok(None) };
         let now = self.clock.now();
         let tasks: Vec<HostTaskId> = store.host_tasks().await?.into_iter().map(|task| task.id).collect();
-        let (schedules, own) = (store.schedules().await?, store.console_schedule().await?);
-        let taking = store.snapshots_taking().await?;
+        let (schedules, console_schedule) = (store.schedules().await?, store.console_schedule().await?);
+        let taking = store.snapshots_in_progress().await?;
         let mut tx = store.begin().await?;
         let mut operations = Vec::new();
         for row in store.unfinished_operations().await? {
-            match self.lay_to_rest(&mut tx, &row, stamp.at).await {
+            match self.pause_restored_operation(&mut tx, &row, stamp.at).await {
                 Ok(()) => operations.push((row.id, row.title)),
                 // The engine does not work on what it cannot read.
                 Err(error) => {
@@ -66,50 +66,55 @@ impl Console {
                 }
             }
         }
-        void_all(&mut tx, None, RESTORED_SINCE, now).await?;
+        void_open_requests(&mut tx, None, VOID_REASON, now).await?;
         for row in taking {
-            tx.fail_snapshot(&row.id, TAKEN_SINCE).await?;
+            tx.fail_snapshot(&row.id, UNKNOWN_SNAPSHOT_MESSAGE).await?;
         }
         for schedule in schedules {
-            let (next_at, next_drill_at) = (next_run(&schedule.given, now), next_drill(&schedule.given, now));
+            let (next_at, next_drill_at) = (next_run(&schedule.settings, now), next_drill(&schedule.settings, now));
             tx.update_schedule(&Schedule { next_at, next_drill_at, ..schedule }).await?;
         }
-        if let Some(own) = own {
-            let next_at = console_backups::next_run(&own.given, now);
-            tx.set_console_schedule(&ConsoleSchedule { next_at, ..own }).await?;
+        if let Some(console_schedule) = console_schedule {
+            let next_at = console_backups::next_run(&console_schedule.settings, now);
+            tx.set_console_schedule(&ConsoleSchedule { next_at, ..console_schedule }).await?;
         }
         tx.delete_all_sessions().await?;
         tx.delete_all_codes().await?;
         // Some may have been used since the copy was made.
         tx.delete_all_recovery_codes().await?;
-        let after = AfterRestore { backup_of: stamp.at, release: stamp.release, operations, host_tasks: tasks.len() };
-        let restored = Restored { at: now, backup_of: stamp.at };
-        tx.set_setting(RESTORED, &Remembered { restored, host_tasks: tasks }).await?;
+        let after = AfterRestore { backup_time: stamp.at, release: stamp.release, operations, host_tasks: tasks.len() };
+        let restored = ConsoleRestore { at: now, backup_of: stamp.at };
+        tx.set_setting(RESTORED_SETTING, &RestoreMarker { restored, host_tasks: tasks }).await?;
         let detail = format!(
             "console backup from {}; to review: {} and {}",
             stamp.at.to_utc_text(),
-            counted(after.operations.len() as u64, "operation"),
-            counted(after.host_tasks as u64, "host task")
+            pluralize(after.operations.len() as u64, "operation"),
+            pluralize(after.host_tasks as u64, "host task")
         );
         AuditDraft::by_console("console.restore", "console").detail(&detail).write(&mut tx, now).await?;
-        tx.drop_copy_stamp().await?;
+        tx.delete_backup_stamp().await?;
         tx.commit().await?;
         Ok(Some(after))
     }
 
-    async fn lay_to_rest(&self, tx: &mut Tx, row: &OperationRow, backup_of: Timestamp) -> Result<(), CoreError> {
-        let why = format!(
+    async fn pause_restored_operation(
+        &self,
+        tx: &mut Tx,
+        row: &OperationRow,
+        backup_time: Timestamp,
+    ) -> Result<(), CoreError> {
+        let reason = format!(
             "The console was restored from a console backup taken at {}. This operation may have progressed or \
              finished since then. Check the current state, then continue, roll back or finish manually",
-            backup_of.to_utc_text()
+            backup_time.to_utc_text()
         );
         let id = &row.id;
         let log = tx.log(id).await?;
         let progress = Progress::replay(row.step_count as usize, &log).map_err(CoreError::internal)?;
-        let step = u32::try_from(progress.at_step()).unwrap_or(u32::MAX);
+        let step = u32::try_from(progress.current_step()).unwrap_or(u32::MAX);
         let now = self.clock.now();
-        tx.append_log(id, step, LogKind::Restored, &why, now).await?;
-        AuditDraft::by_console("operation.stuck", &row.title).detail(&format!("{id}: {why}")).write(tx, now).await?;
+        tx.append_log(id, step, LogKind::Restored, &reason, now).await?;
+        AuditDraft::by_console("operation.stuck", &row.title).detail(&format!("{id}: {reason}")).write(tx, now).await?;
         Ok(())
     }
 }

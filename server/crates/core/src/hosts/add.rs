@@ -1,7 +1,7 @@
 //! Adding hosts. Invariant: all lines of a request become hosts or none does, and each that is wrong is named by its place; what follows
 //! (their keys, a look at them) nobody waits for.
 
-use super::{check_password, pasted, taken, way_in_words};
+use super::{check_password, conflict_to_field_error, describe_route, known_hosts};
 use crate::{
     audit::AuditDraft,
     error::CoreError,
@@ -10,7 +10,7 @@ use crate::{
 };
 use quorate_domain::{
     HostId, Problem, Timestamp,
-    fleet::tidy_labels,
+    fleet::normalize_labels,
     host::{Contact, Elevation, HostSummary, NewHost, Trust},
     host_ca::KnownHostsLines,
     host_history::HostEventKind,
@@ -23,7 +23,7 @@ use secrecy::SecretString;
 use std::collections::HashSet;
 
 /// How many hosts one request may add.
-const ADD_MAX: usize = 100;
+const MAX_HOSTS_PER_REQUEST: usize = 100;
 
 impl Hosts {
     /// Registers hosts; all or none. `sudo_password` is kept for those that ask for one. Their keys are fetched in the
@@ -41,76 +41,79 @@ impl Hosts {
         check_password(sudo_password.as_ref())?;
         let now = self.clock.now();
         let mut rows = self.new_rows(&hosts, now).await?;
-        let pasted = self.read_lines(permit.actor(), lines, &rows).await?;
+        let pasted = self.parse_known_hosts(permit.actor(), lines, &rows).await?;
         for (i, row) in rows.iter().enumerate() {
-            self.know_ssh_key(&format!("hosts.{i}.key"), row.key.as_ref()).await?;
+            self.ensure_ssh_key_exists(&format!("hosts.{i}.key"), row.key.as_ref()).await?;
         }
         let mut tx = self.store.begin().await?;
-        let mut known = tx.hosts().await?;
+        let mut all_hosts = tx.hosts().await?;
         for (i, row) in rows.iter_mut().enumerate() {
-            jump::check(&known, row).map_err(|why| Problem::field(format!("hosts.{i}.jump"), why))?;
-            let (way, actor) = (way_in_words(&known, row), permit.actor());
-            AuditDraft::by(actor, "host.add", &row.name).detail(&way).write(&mut tx, now).await?;
-            tx.insert_host(row).await.map_err(|error| taken(error, &format!("hosts.{i}.")))?;
-            let text = format!("Added as {way}");
+            jump::check_jump_host(&all_hosts, row)
+                .map_err(|reason| Problem::field(format!("hosts.{i}.jump"), reason))?;
+            let (route, actor) = (describe_route(&all_hosts, row), permit.actor());
+            AuditDraft::by(actor, "host.add", &row.name).detail(&route).write(&mut tx, now).await?;
+            tx.insert_host(row).await.map_err(|error| conflict_to_field_error(error, &format!("hosts.{i}.")))?;
+            let text = format!("Added as {route}");
             let event = NewHostEvent { at: now, kind: HostEventKind::Added, actor: &actor.label(), text: &text };
             tx.insert_host_event(&row.id, event).await?;
             if row.elevation == Elevation::SudoPassword && sudo_password.is_some() {
-                self.keep_password(permit, &mut tx, &row.id, &row.name, sudo_password.as_ref()).await?;
+                self.store_sudo_password(permit, &mut tx, &row.id, &row.name, sudo_password.as_ref()).await?;
                 row.has_password = true;
             }
             if let Some(keys) = pasted.hosts.get(i) {
-                pasted::keep(&mut tx, row, keys).await?;
+                known_hosts::store_pasted_keys(&mut tx, row, keys).await?;
             }
-            known.push(row.clone());
+            all_hosts.push(row.clone());
         }
         let authorities = self.trust_authorities(&mut tx, permit, &pasted.authorities).await?;
         tx.commit().await?;
         if authorities.is_empty() {
             for row in &rows {
-                self.fetch_in_background(row.id.clone());
+                self.scan_keys_in_background(row.id.clone());
             }
         } else {
-            self.ask_untrusted().await?;
+            self.rescan_untrusted_hosts().await?;
         }
         Ok(rows)
     }
 
     async fn new_rows(&self, hosts: &[NewHost], now: Timestamp) -> Result<Vec<HostSummary>, CoreError> {
-        if hosts.is_empty() || hosts.len() > ADD_MAX {
-            return Err(Problem::field("hosts", format!("Enter 1 to {ADD_MAX} hosts, one per line")).into());
+        if hosts.is_empty() || hosts.len() > MAX_HOSTS_PER_REQUEST {
+            return Err(
+                Problem::field("hosts", format!("Enter 1 to {MAX_HOSTS_PER_REQUEST} hosts, one per line")).into()
+            );
         }
-        let known = self.store.hosts().await?;
-        let mut places: HashSet<(String, u16)> = known.iter().map(|h| (h.address.clone(), h.port)).collect();
-        let mut names: HashSet<String> = known.iter().map(|h| h.name.to_ascii_lowercase()).collect();
+        let existing = self.store.hosts().await?;
+        let mut addresses: HashSet<(String, u16)> = existing.iter().map(|h| (h.address.clone(), h.port)).collect();
+        let mut names: HashSet<String> = existing.iter().map(|h| h.name.to_ascii_lowercase()).collect();
         let (mut rows, mut errors) = (Vec::new(), Vec::new());
         for (i, host) in hosts.iter().enumerate() {
-            let mut wrong = |field: &str, message: String| {
+            let mut add_error = |field: &str, message: String| {
                 errors.push(FieldError { field: format!("hosts.{i}.{field}"), message });
             };
             let target = match SshTarget::parse(&host.target) {
                 Ok(target) => target,
                 Err(message) => {
-                    wrong("target", message);
+                    add_error("target", message);
                     continue;
                 }
             };
-            if !places.insert((target.address.clone(), target.port)) {
-                wrong(
+            if !addresses.insert((target.address.clone(), target.port)) {
+                add_error(
                     "target",
                     format!("{} port {} is already registered or is listed twice", target.address, target.port),
                 );
                 continue;
             }
-            let labels = tidy_labels(&host.labels).unwrap_or_else(|why| {
-                wrong("labels", why);
+            let labels = normalize_labels(&host.labels).unwrap_or_else(|reason| {
+                add_error("labels", reason);
                 Vec::new()
             });
             let name = if host.name.is_empty() { target.address.replace(':', "-") } else { host.name.clone() };
             if let Err(message) = check_name(&name) {
-                wrong("name", message);
+                add_error("name", message);
             } else if !names.insert(name.to_ascii_lowercase()) {
-                wrong("name", format!("A host named {name} is already registered or is listed twice"));
+                add_error("name", format!("A host named {name} is already registered or is listed twice"));
             } else {
                 let (jump, key) = (host.jump.clone(), host.key.clone());
                 rows.push(HostSummary { jump, key, labels, ..self.new_row(target, name, host.elevation, now) });
@@ -126,7 +129,7 @@ impl Hosts {
         elevation: Option<Elevation>,
         now: Timestamp,
     ) -> HostSummary {
-        let by_login = if target.user == "root" { Elevation::Root } else { Elevation::Sudo };
+        let default_elevation = if target.user == "root" { Elevation::Root } else { Elevation::Sudo };
         HostSummary {
             id: HostId::from_random(self.random()),
             name,
@@ -136,7 +139,7 @@ impl Hosts {
             jump: None,
             key: None,
             labels: Vec::new(),
-            elevation: elevation.unwrap_or(by_login),
+            elevation: elevation.unwrap_or(default_elevation),
             has_password: false,
             trust: Trust::Waiting { offered: Vec::new() },
             contact: Contact::Never,

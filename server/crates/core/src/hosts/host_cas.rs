@@ -3,19 +3,19 @@
 
 use crate::{
     audit::AuditDraft,
-    error::{CoreError, sentence},
-    hosts::{Hosts, tell_history},
+    error::{CoreError, capitalize},
+    hosts::{Hosts, record_changes},
     permit::{Permit, act},
 };
 use quorate_domain::{
     HostCaId, Problem,
     host::{HostSummary, Trust},
-    host_ca::{HostCa, NewHostCa, tidy_patterns},
+    host_ca::{HostCa, NewHostCa, normalize_patterns},
     names::check_name,
-    ssh_key::PublicHalf,
-    words::counted,
+    plural::pluralize,
+    ssh_key::SshPublicKey,
 };
-use quorate_remote::{host_key, known_hosts::KnownLine};
+use quorate_remote::{host_key, known_hosts::KnownHostsLine};
 use quorate_store::{HostCaRow, Tx};
 
 impl Hosts {
@@ -25,7 +25,7 @@ impl Hosts {
     /// The storage failed.
     pub async fn host_cas(&self, _permit: &Permit<act::ManageHosts>) -> Result<Vec<HostCa>, CoreError> {
         let (rows, hosts) = (self.store.host_cas().await?, self.store.hosts().await?);
-        Ok(rows.into_iter().map(|row| shown(row, &hosts)).collect())
+        Ok(rows.into_iter().map(|row| to_host_ca(row, &hosts)).collect())
     }
 
     /// Trusts an authority, and asks the hosts that wait for trust whether it signed their keys.
@@ -33,19 +33,20 @@ impl Hosts {
     /// # Errors
     /// `Invalid` at `name`, `patterns` or `public_key`; `Conflict` at `name`.
     pub async fn add_host_ca(&self, permit: &Permit<act::ManageHosts>, new: NewHostCa) -> Result<HostCa, CoreError> {
-        check_name(&new.name).map_err(|why| Problem::field("name", why))?;
-        let patterns = tidy_patterns(&new.patterns).map_err(|why| Problem::field("patterns", why))?;
-        let key = host_key(&new.public_key).map_err(|why| Problem::field("public_key", sentence(&why.to_string())))?;
-        let row = self.new_ca(new.name, patterns, PublicHalf { line: key.public_key, fingerprint: key.fingerprint });
+        check_name(&new.name).map_err(|reason| Problem::field("name", reason))?;
+        let patterns = normalize_patterns(&new.patterns).map_err(|reason| Problem::field("patterns", reason))?;
+        let key = host_key(&new.public_key)
+            .map_err(|reason| Problem::field("public_key", capitalize(&reason.to_string())))?;
+        let row = self.new_ca(new.name, patterns, SshPublicKey { line: key.public_key, fingerprint: key.fingerprint });
         let mut tx = self.store.begin().await?;
-        if let Some(known) = tx.host_cas().await?.iter().find(|known| same(known, &row)) {
-            let message = format!("This certificate authority already exists as {}", known.name);
+        if let Some(existing) = tx.host_cas().await?.iter().find(|existing| is_same_ca(existing, &row)) {
+            let message = format!("This certificate authority already exists as {}", existing.name);
             return Err(Problem::field("public_key", message).into());
         }
-        insert(&mut tx, permit, &row).await?;
+        insert_ca(&mut tx, permit, &row).await?;
         tx.commit().await?;
-        self.ask_untrusted().await?;
-        Ok(shown(row, &[]))
+        self.rescan_untrusted_hosts().await?;
+        Ok(to_host_ca(row, &[]))
     }
 
     /// Trusts the authorities of pasted `@cert-authority` lines, but for those that are known; their names.
@@ -53,24 +54,24 @@ impl Hosts {
         &self,
         tx: &mut Tx,
         permit: &Permit<act::ManageHosts>,
-        lines: &[KnownLine],
+        lines: &[KnownHostsLine],
     ) -> Result<Vec<String>, CoreError> {
-        let (mut known, mut added) = (tx.host_cas().await?, Vec::new());
+        let (mut existing, mut added) = (tx.host_cas().await?, Vec::new());
         for line in lines {
-            let patterns = tidy_patterns(&line.names).map_err(|why| Problem::field("known_hosts", why))?;
-            let key = PublicHalf { line: line.key.public_key.clone(), fingerprint: line.key.fingerprint.clone() };
-            let row = self.new_ca(name_of(line, &known), patterns, key);
-            if known.iter().any(|known| same(known, &row)) {
+            let patterns = normalize_patterns(&line.names).map_err(|reason| Problem::field("known_hosts", reason))?;
+            let key = SshPublicKey { line: line.key.public_key.clone(), fingerprint: line.key.fingerprint.clone() };
+            let row = self.new_ca(ca_name_for(line, &existing), patterns, key);
+            if existing.iter().any(|existing| is_same_ca(existing, &row)) {
                 continue;
             }
-            insert(tx, permit, &row).await?;
+            insert_ca(tx, permit, &row).await?;
             added.push(row.name.clone());
-            known.push(row);
+            existing.push(row);
         }
         Ok(added)
     }
 
-    fn new_ca(&self, name: String, patterns: String, key: PublicHalf) -> HostCaRow {
+    fn new_ca(&self, name: String, patterns: String, key: SshPublicKey) -> HostCaRow {
         HostCaRow { id: HostCaId::from_random(self.random()), name, patterns, key, created_at: self.clock.now() }
     }
 
@@ -91,12 +92,12 @@ impl Hosts {
         let row = row.ok_or_else(|| CoreError::not_found("host certificate authority", id))?;
         let mut hosts = tx.hosts().await?;
         hosts.retain(|host| trusted_by(host, id));
-        let count = counted(hosts.len() as u64, "host");
+        let count = pluralize(hosts.len() as u64, "host");
         if !hosts.is_empty() && !distrust {
             let title = format!(
                 "{} trusted through {}; set `distrust` to remove it anyway, and {count} must then be trusted \
                  again",
-                are(&hosts),
+                host_names_with_verb(&hosts),
                 row.name
             );
             return Err(CoreError::conflict(title));
@@ -108,7 +109,7 @@ impl Hosts {
         for host in &hosts {
             if let Trust::Trusted { keys, .. } = &host.trust {
                 tx.set_host_trust(&host.id, &Trust::Waiting { offered: keys.clone() }).await?;
-                tell_history(&mut tx, host, &permit.actor().label(), now).await?;
+                record_changes(&mut tx, host, &permit.actor().label(), now).await?;
             }
         }
         tx.delete_host_ca(id).await?;
@@ -116,45 +117,45 @@ impl Hosts {
         draft.detail(&format!("{count} affected")).write(&mut tx, now).await?;
         tx.commit().await?;
         for host in hosts {
-            self.no_longer_trusted(host.id).await?;
+            self.on_trust_revoked(host.id).await?;
         }
         Ok(())
     }
 }
 
-async fn insert(tx: &mut Tx, permit: &Permit<act::ManageHosts>, row: &HostCaRow) -> Result<(), CoreError> {
+async fn insert_ca(tx: &mut Tx, permit: &Permit<act::ManageHosts>, row: &HostCaRow) -> Result<(), CoreError> {
     tx.insert_host_ca(row).await?;
-    let said = format!("{} for {}", row.key.fingerprint, row.patterns);
-    AuditDraft::by(permit.actor(), "host_ca.add", &row.name).detail(&said).write(tx, row.created_at).await
+    let detail = format!("{} for {}", row.key.fingerprint, row.patterns);
+    AuditDraft::by(permit.actor(), "host_ca.add", &row.name).detail(&detail).write(tx, row.created_at).await
 }
 
 /// Whether both say the same: one authority can have several lines.
-fn same(one: &HostCaRow, other: &HostCaRow) -> bool {
-    (&one.key.line, &one.patterns) == (&other.key.line, &other.patterns)
+fn is_same_ca(a: &HostCaRow, b: &HostCaRow) -> bool {
+    (&a.key.line, &a.patterns) == (&b.key.line, &b.patterns)
 }
 
 /// What an authority of a pasted line is called: by its comment if that can be a name and is free, else by its fingerprint.
-fn name_of(line: &KnownLine, known: &[HostCaRow]) -> String {
-    let free = |name: &str| known.iter().all(|ca| !ca.name.eq_ignore_ascii_case(name));
-    if check_name(&line.comment).is_ok() && free(&line.comment) {
+fn ca_name_for(line: &KnownHostsLine, existing: &[HostCaRow]) -> String {
+    let is_unused = |name: &str| existing.iter().all(|ca| !ca.name.eq_ignore_ascii_case(name));
+    if check_name(&line.comment).is_ok() && is_unused(&line.comment) {
         return line.comment.clone();
     }
     let letters: String = line.key.fingerprint.chars().skip(7).filter(char::is_ascii_alphanumeric).take(8).collect();
     let numbered = (2..).map(|n| format!("ca-{letters}-{n}"));
-    std::iter::once(format!("ca-{letters}")).chain(numbered).find(|name| free(name)).unwrap_or_default()
+    std::iter::once(format!("ca-{letters}")).chain(numbered).find(|name| is_unused(name)).unwrap_or_default()
 }
 
 fn trusted_by(host: &HostSummary, id: &HostCaId) -> bool {
     matches!(&host.trust, Trust::Trusted { ca: Some(ca), .. } if ca == id)
 }
 
-fn are(hosts: &[HostSummary]) -> String {
+fn host_names_with_verb(hosts: &[HostSummary]) -> String {
     let names: Vec<&str> = hosts.iter().take(5).map(|host| host.name.as_str()).collect();
     let more = if hosts.len() > names.len() { " and others" } else { "" };
     format!("{}{more} {}", names.join(", "), if hosts.len() == 1 { "is" } else { "are" })
 }
 
-fn shown(row: HostCaRow, hosts: &[HostSummary]) -> HostCa {
+fn to_host_ca(row: HostCaRow, hosts: &[HostSummary]) -> HostCa {
     let HostCaRow { id, name, patterns, key, created_at } = row;
     let hosts = hosts.iter().filter(|host| trusted_by(host, &id)).map(|host| host.name.clone()).collect();
     HostCa { id, name, patterns, key, hosts, created_at }
@@ -167,19 +168,19 @@ mod tests {
     use quorate_remote::KnownHosts;
 
     #[test]
-    fn an_authority_of_a_line_has_a_name_of_its_own() {
+    fn pasted_cas_get_unique_names() {
         const ED: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl";
         let text = format!("@cert-authority * {ED} corp\n@cert-authority a {ED} our ca\n@cert-authority b {ED}\n");
-        let lines = KnownHosts::read(&text).unwrap_or_else(|wrong| panic!("{wrong:?}"));
-        let mut known = Vec::new();
+        let lines = KnownHosts::parse(&text).unwrap_or_else(|errors| panic!("{errors:?}"));
+        let mut cas = Vec::new();
         for line in lines.lines().iter().chain(&lines.lines()[..1]) {
-            let key = PublicHalf { line: line.key.public_key.clone(), fingerprint: String::new() };
-            let (id, patterns) = (HostCaId::from_random([known.len() as u8; 10]), line.names.clone());
-            known.push(HostCaRow { id, name: name_of(line, &known), patterns, key, created_at: Timestamp(0) });
+            let key = SshPublicKey { line: line.key.public_key.clone(), fingerprint: String::new() };
+            let (id, patterns) = (HostCaId::from_random([cas.len() as u8; 10]), line.names.clone());
+            cas.push(HostCaRow { id, name: ca_name_for(line, &cas), patterns, key, created_at: Timestamp(0) });
         }
-        let names: Vec<&str> = known.iter().map(|ca| ca.name.as_str()).collect();
+        let names: Vec<&str> = cas.iter().map(|ca| ca.name.as_str()).collect();
         assert_eq!(names, ["corp", "ca-DiY3wvvV", "ca-DiY3wvvV-2", "ca-DiY3wvvV-3"]);
         assert!(names.iter().all(|name| check_name(name).is_ok()));
-        assert!(same(&known[0], &known[3]) && !same(&known[0], &known[1]));
+        assert!(is_same_ca(&cas[0], &cas[3]) && !is_same_ca(&cas[0], &cas[1]));
     }
 }

@@ -8,20 +8,20 @@ impl Hosts {
     ///
     /// # Errors
     /// `Conflict`.
-    pub(crate) async fn no_drill_runs_on(&self, host: &HostId, name: &str) -> Result<(), CoreError> {
-        let runs = self.store.drills_running().await?.iter().any(|drill| drill.host.as_ref() == Some(host));
+    pub(crate) async fn ensure_no_running_drill(&self, host: &HostId, name: &str) -> Result<(), CoreError> {
+        let is_running = self.store.drills_running().await?.iter().any(|drill| drill.host.as_ref() == Some(host));
         let title = || format!("A restore drill is running on {name}: wait until it ends, or cancel it");
-        if runs { Err(CoreError::conflict(title())) } else { Ok(()) }
+        if is_running { Err(CoreError::conflict(title())) } else { Ok(()) }
     }
 
     /// Refuses to let go of a host while a drill runs there, or a schedule has its drills made there.
     ///
     /// # Errors
     /// `Conflict`.
-    pub(crate) async fn no_drill_needs(&self, host: &HostId, name: &str) -> Result<(), CoreError> {
-        self.no_drill_runs_on(host, name).await?;
-        let planned = |schedule: &Schedule| schedule.given.drill_host.as_ref() == Some(host);
-        if self.store.schedules().await?.iter().any(planned) {
+    pub(crate) async fn ensure_not_used_for_drills(&self, host: &HostId, name: &str) -> Result<(), CoreError> {
+        self.ensure_no_running_drill(host, name).await?;
+        let uses_host = |schedule: &Schedule| schedule.settings.drill_host.as_ref() == Some(host);
+        if self.store.schedules().await?.iter().any(uses_host) {
             let title = format!(
                 "A snapshot schedule runs its restore drills on {name}: choose another host in the schedule first"
             );

@@ -16,7 +16,7 @@ impl Hosts {
         for id in ids.unwrap_or_default() {
             let (hosts, ended) = (self.clone(), operation.updated_at);
             tokio::spawn(async move {
-                let _turn = hosts.tasks.turn().await;
+                let _slot = hosts.tasks.acquire_slot().await;
                 if let Err(error) = hosts.refresh_facts(&id, ended).await {
                     tracing::info!(host = %id, error = chain(&error), "cannot refresh the host's facts");
                 }
@@ -25,20 +25,20 @@ impl Hosts {
     }
 
     async fn refresh_facts(&self, id: &HostId, ended: Timestamp) -> Result<(), CoreError> {
-        let lock = self.tasks.of(id);
-        let _one_at_a_time = lock.lock().await;
+        let lock = self.tasks.host_lock(id);
+        let _guard = lock.lock().await;
         let Some(old) = self.host_summary(id).await?.facts.filter(|old| old.taken_at <= ended) else { return Ok(()) };
         let host = self.connected(id).await.map_err(CoreError::conflict)?;
-        let fresh = self.gather(&host).await;
+        let fresh = self.gather_facts(&host).await;
         let fresh = fresh.map_err(|error| CoreError::caused("the host probe failed", error))?;
         let mut tx = self.store.begin().await?;
-        let before = history::row(&mut tx, id).await?;
+        let before = history::load_host(&mut tx, id).await?;
         // A change of address clears the facts, and these would describe the previous machine.
         if before.facts.is_none() {
             return Ok(tx.rollback().await?);
         }
         tx.set_host_facts(id, Some(&HostFacts { disk: old.disk, packages: old.packages, ..fresh })).await?;
-        history::tell(&mut tx, &before, "", self.clock.now()).await?;
+        history::record_changes(&mut tx, &before, "", self.clock.now()).await?;
         tx.commit().await?;
         self.publish(LiveMessage::HostChanged { host: id.clone() });
         Ok(())

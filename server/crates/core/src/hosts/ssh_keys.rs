@@ -5,7 +5,7 @@ mod rotation;
 
 use crate::{
     audit::AuditDraft,
-    error::{CoreError, sentence},
+    error::{CoreError, capitalize},
     hosts::Hosts,
     permit::{Permit, act},
 };
@@ -15,7 +15,7 @@ use quorate_domain::{
     names::check_name,
     ssh_key::{SshKey, check_socket},
 };
-use quorate_remote::{ConsoleKey, ImportError, Login, agent_offers};
+use quorate_remote::{ConsoleKey, KeyImportError, Login, list_agent_keys};
 use quorate_store::{SshKeyKind, SshKeyRow};
 use secrecy::{ExposeSecret, SecretString};
 use std::path::Path;
@@ -37,7 +37,7 @@ impl Hosts {
     /// The storage failed.
     pub async fn ssh_keys(&self, _permit: &Permit<act::ViewHosts>) -> Result<Vec<SshKey>, CoreError> {
         let (rows, hosts) = (self.store.ssh_keys().await?, self.store.hosts().await?);
-        Ok(futures::future::join_all(rows.into_iter().map(|row| shown(row, &hosts))).await)
+        Ok(futures::future::join_all(rows.into_iter().map(|row| to_ssh_key(row, &hosts))).await)
     }
 
     /// The names of all keys, by which one is chosen for a host.
@@ -53,23 +53,25 @@ impl Hosts {
     /// # Errors
     /// `Invalid` at `name`, `private_key` or `passphrase`.
     pub async fn import_ssh_key(&self, permit: &Permit<act::ManageHosts>, new: NewSshKey) -> Result<SshKey, CoreError> {
-        check_name(&new.name).map_err(|why| Problem::field("name", why))?;
+        check_name(&new.name).map_err(|reason| Problem::field("name", reason))?;
         let passphrase = new.passphrase.as_ref().filter(|passphrase| !passphrase.expose_secret().is_empty());
-        let opened = self.pool()?.open_key(&new.private_key, passphrase, &new.name).await;
-        let key = opened.map_err(|error| match error {
-            ImportError::PassphraseMissing | ImportError::PassphraseWrong => {
+        let parsed = self.pool()?.import_key(&new.private_key, passphrase, &new.name).await;
+        let key = parsed.map_err(|error| match error {
+            KeyImportError::PassphraseMissing | KeyImportError::PassphraseWrong => {
                 CoreError::from(Problem::field("passphrase", error.to_string()))
             }
-            ImportError::Unreadable { detail } => Problem::field("private_key", detail).into(),
-            ImportError::Local(error) => CoreError::caused("cannot read the private key", error),
+            KeyImportError::Unreadable { detail } => Problem::field("private_key", detail).into(),
+            KeyImportError::Local(error) => CoreError::caused("cannot read the private key", error),
         })?;
         let pem = key.to_pem().map_err(|error| CoreError::caused("cannot encode the private key", error))?;
-        let half = key.public_half();
-        if let Some(known) = self.store.ssh_keys().await?.into_iter().find(|known| is_of(known, &half.fingerprint)) {
-            return Err(Problem::field("private_key", format!("This key already exists as {}", known.name)).into());
+        let public_key = key.public_key_info();
+        if let Some(existing) =
+            self.store.ssh_keys().await?.into_iter().find(|existing| has_fingerprint(existing, &public_key.fingerprint))
+        {
+            return Err(Problem::field("private_key", format!("This key already exists as {}", existing.name)).into());
         }
-        let detail = format!("imported {}", half.fingerprint);
-        self.keep_ssh_key(permit, new.name, SshKeyKind::Imported(half), Some(&pem), &detail).await
+        let detail = format!("imported {}", public_key.fingerprint);
+        self.store_ssh_key(permit, new.name, SshKeyKind::Imported(public_key), Some(&pem), &detail).await
     }
 
     /// Notes an agent, which has to answer.
@@ -82,14 +84,14 @@ impl Hosts {
         name: String,
         socket: String,
     ) -> Result<SshKey, CoreError> {
-        check_name(&name).map_err(|why| Problem::field("name", why))?;
-        check_socket(&socket).map_err(|why| Problem::field("socket", why))?;
-        agent_offers(Path::new(&socket)).await.map_err(|why| Problem::field("socket", sentence(&why)))?;
+        check_name(&name).map_err(|reason| Problem::field("name", reason))?;
+        check_socket(&socket).map_err(|reason| Problem::field("socket", reason))?;
+        list_agent_keys(Path::new(&socket)).await.map_err(|reason| Problem::field("socket", capitalize(&reason)))?;
         let detail = format!("agent at {socket}");
-        self.keep_ssh_key(permit, name, SshKeyKind::Agent(socket), None, &detail).await
+        self.store_ssh_key(permit, name, SshKeyKind::Agent(socket), None, &detail).await
     }
 
-    async fn keep_ssh_key(
+    async fn store_ssh_key(
         &self,
         permit: &Permit<act::ManageHosts>,
         name: String,
@@ -104,7 +106,7 @@ impl Hosts {
         tx.insert_ssh_key(&row, private).await?;
         AuditDraft::by(permit.actor(), "ssh_key.add", &row.name).detail(detail).write(&mut tx, now).await?;
         tx.commit().await?;
-        Ok(shown(row, &[]).await)
+        Ok(to_ssh_key(row, &[]).await)
     }
 
     /// Forgets a key; the hosts' authorized_keys are not touched.
@@ -114,14 +116,14 @@ impl Hosts {
     pub async fn delete_ssh_key(&self, permit: &Permit<act::ManageHosts>, id: &SshKeyId) -> Result<(), CoreError> {
         let row = self.store.ssh_key(id).await?.ok_or_else(|| CoreError::not_found("SSH key", id))?;
         if row.own_until.is_some() {
-            self.no_rotation_runs().await?;
+            self.ensure_no_rotation_running().await?;
         }
         let mut tx = self.store.begin().await?;
         tx.delete_ssh_key(id).await?;
         AuditDraft::by(permit.actor(), "ssh_key.delete", &row.name).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
-        if let SshKeyKind::Imported(half) = &row.kind {
-            self.pool()?.drop_key(&half.fingerprint);
+        if let SshKeyKind::Imported(public_key) = &row.kind {
+            self.pool()?.remove_key(&public_key.fingerprint);
         }
         self.offer_own_keys().await
     }
@@ -129,8 +131,8 @@ impl Hosts {
     /// What a host's login is entered with.
     pub(crate) async fn login_of(&self, host: &HostSummary) -> Result<Login, String> {
         let Some(id) = &host.key else { return Ok(Login::Console) };
-        let words = |error| crate::error::chain(&error);
-        let row = self.store.ssh_key(id).await.map_err(words)?;
+        let to_message = |error| crate::error::chain(&error);
+        let row = self.store.ssh_key(id).await.map_err(to_message)?;
         let row = row.ok_or("the host's SSH key no longer exists; choose another key")?;
         if row.own_until.is_some() {
             return Ok(Login::Console);
@@ -138,7 +140,7 @@ impl Hosts {
         match row.kind {
             SshKeyKind::Agent(socket) => Ok(Login::Agent(socket.into())),
             SshKeyKind::Imported(_) => {
-                let pem = self.store.private_ssh_key(id).await.map_err(words)?;
+                let pem = self.store.private_ssh_key(id).await.map_err(to_message)?;
                 let pem = pem.ok_or("the host's SSH key no longer exists; choose another key")?;
                 ConsoleKey::from_pem(&pem).map(Login::Key).map_err(|error| error.to_string())
             }
@@ -146,7 +148,7 @@ impl Hosts {
     }
 
     /// Refuses an id that is no key's.
-    pub(crate) async fn know_ssh_key(&self, field: &str, id: Option<&SshKeyId>) -> Result<(), CoreError> {
+    pub(crate) async fn ensure_ssh_key_exists(&self, field: &str, id: Option<&SshKeyId>) -> Result<(), CoreError> {
         match id {
             Some(id) if self.store.ssh_key(id).await?.is_none() => {
                 Err(Problem::field(field, "This SSH key no longer exists; choose another key").into())
@@ -156,24 +158,24 @@ impl Hosts {
     }
 }
 
-fn is_of(row: &SshKeyRow, fingerprint: &str) -> bool {
-    matches!(&row.kind, SshKeyKind::Imported(half) if half.fingerprint == fingerprint)
+fn has_fingerprint(row: &SshKeyRow, fingerprint: &str) -> bool {
+    matches!(&row.kind, SshKeyKind::Imported(public_key) if public_key.fingerprint == fingerprint)
 }
 
-async fn shown(row: SshKeyRow, hosts: &[HostSummary]) -> SshKey {
+async fn to_ssh_key(row: SshKeyRow, hosts: &[HostSummary]) -> SshKey {
     let (socket, offered) = match row.kind {
-        SshKeyKind::Imported(half) => (None, Ok(vec![half])),
+        SshKeyKind::Imported(public_key) => (None, Ok(vec![public_key])),
         SshKeyKind::Agent(socket) => {
-            let offered = agent_offers(Path::new(&socket)).await;
+            let offered = list_agent_keys(Path::new(&socket)).await;
             (Some(socket), offered)
         }
     };
     let (keys, problem) = match offered {
         Ok(keys) => (keys, String::new()),
-        Err(problem) => (Vec::new(), sentence(&problem)),
+        Err(problem) => (Vec::new(), capitalize(&problem)),
     };
-    let entered = hosts.iter().filter(|host| host.key.as_ref() == Some(&row.id));
-    let hosts = entered.map(|host| host.name.clone()).collect();
+    let using_key = hosts.iter().filter(|host| host.key.as_ref() == Some(&row.id));
+    let hosts = using_key.map(|host| host.name.clone()).collect();
     let SshKeyRow { id, name, created_at, own_until, .. } = row;
-    SshKey { id, name, socket, keys, problem, hosts, created_at, own_until }
+    SshKey { id, name, socket, keys, problem, hosts, created_at, retired_at: own_until }
 }

@@ -4,7 +4,7 @@
 
 use super::{
     history,
-    judge::{Certificate, Shown, Verdict, Voucher, judge},
+    trust_verdict::{CertificateStatus, PresentedKeys, TrustSource, TrustVerdict, evaluate_trust},
 };
 use crate::{
     audit::AuditDraft,
@@ -25,32 +25,32 @@ use std::{fmt::Write, time::Duration};
 const SCAN_DEADLINE: Duration = Duration::from_secs(8);
 
 /// What asking a host for its keys came to.
-pub(super) struct Asked {
+pub(super) struct KeyScan {
     pub host: HostSummary,
     pub newly_trusted: bool,
     /// Why it was not reached, or cannot be entered although it is trusted.
-    pub failed: Option<String>,
+    pub failure: Option<String>,
 }
 
 impl Hosts {
-    pub(super) fn fetch_in_background(&self, id: HostId) {
+    pub(super) fn scan_keys_in_background(&self, id: HostId) {
         let service = self.clone();
         tokio::spawn(async move {
             if !service.is_running() {
                 return;
             }
-            let _turn = service.tasks.turn().await;
-            if let Err(error) = service.fetch_keys(&id).await {
+            let _slot = service.tasks.acquire_slot().await;
+            if let Err(error) = service.scan_keys_and_inspect(&id).await {
                 tracing::warn!(host = %id, error = crate::error::chain(&error), "cannot fetch host keys");
             }
         });
     }
 
     /// Asks the hosts for their keys that an ended console had just been told of.
-    pub(crate) async fn ask_new_hosts(&self) -> Result<(), CoreError> {
+    pub(crate) async fn scan_new_hosts(&self) -> Result<(), CoreError> {
         for host in self.store.hosts().await? {
             if matches!((&host.trust, &host.contact), (Trust::Waiting { .. }, Contact::Never)) {
-                self.fetch_in_background(host.id);
+                self.scan_keys_in_background(host.id);
             }
         }
         Ok(())
@@ -67,41 +67,41 @@ impl Hosts {
     ) -> Result<HostSummary, CoreError> {
         let row = self.host_summary(id).await?;
         self.audit.record(AuditDraft::by(permit.actor(), "host.fetch_keys", &row.name)).await?;
-        let Asked { host, failed, .. } = self.fetch_keys(id).await?;
-        match failed {
+        let KeyScan { host, failure, .. } = self.scan_keys_and_inspect(id).await?;
+        match failure {
             Some(reason) => Err(Problem::new(ProblemKind::Unreachable, reason).into()),
-            None => self.shown_to(permit.actor(), host).await,
+            None => self.redact_host(permit.actor(), host).await,
         }
     }
 
     /// Asks a host for its keys, and looks at it if it is trusted by them.
-    async fn fetch_keys(&self, id: &HostId) -> Result<Asked, CoreError> {
-        let asked = self.ask_keys(id).await?;
-        if asked.newly_trusted {
-            self.look_again(id);
+    async fn scan_keys_and_inspect(&self, id: &HostId) -> Result<KeyScan, CoreError> {
+        let scan = self.scan_keys(id).await?;
+        if scan.newly_trusted {
+            self.inspect_in_background(id);
         }
-        Ok(asked)
+        Ok(scan)
     }
 
     /// Asks a host for its keys and judges them.
-    pub(super) async fn ask_keys(&self, id: &HostId) -> Result<Asked, CoreError> {
+    pub(super) async fn scan_keys(&self, id: &HostId) -> Result<KeyScan, CoreError> {
         let row = self.host_summary(id).await?;
-        let shown = self.shown(&row).await;
+        let presented = self.presented_keys(&row).await;
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
-        let before = history::row(&mut tx, id).await?;
-        let place = |host: &HostSummary| (host.address.clone(), host.port, host.jump.clone());
-        if place(&before) != place(&row) {
+        let before = history::load_host(&mut tx, id).await?;
+        let route = |host: &HostSummary| (host.address.clone(), host.port, host.jump.clone());
+        if route(&before) != route(&row) {
             // Whoever gave it another place has it asked there.
-            return Ok(Asked { host: before, newly_trusted: false, failed: None });
+            return Ok(KeyScan { host: before, newly_trusted: false, failure: None });
         }
-        let (mut newly_trusted, mut failed) = (false, None);
-        match shown {
-            Ok(shown) => {
-                let verdict = self.judge_shown(&mut tx, &before, &shown, now).await?;
+        let (mut newly_trusted, mut failure) = (false, None);
+        match presented {
+            Ok(presented) => {
+                let verdict = self.update_trust(&mut tx, &before, &presented, now).await?;
                 newly_trusted = verdict.newly_trusted();
                 if let Some(reason) = verdict.warning {
-                    failed = matches!(verdict.trust, Trust::Trusted { .. }).then(|| reason.clone());
+                    failure = matches!(verdict.trust, Trust::Trusted { .. }).then(|| reason.clone());
                     tx.set_host_contact(id, &Contact::Failed { at: now, reason }).await?;
                 } else if !matches!(verdict.trust, Trust::Trusted { .. }) {
                     tx.set_host_contact(id, &Contact::Ok { at: now }).await?;
@@ -109,41 +109,42 @@ impl Hosts {
             }
             Err(reason) => {
                 tx.set_host_contact(id, &Contact::Failed { at: now, reason: reason.clone() }).await?;
-                failed = Some(reason);
+                failure = Some(reason);
             }
         }
-        history::tell(&mut tx, &before, "", now).await?;
+        history::record_changes(&mut tx, &before, "", now).await?;
         tx.commit().await?;
         if newly_trusted {
-            self.enter_anew(id).await?;
+            self.on_trust_changed(id).await?;
         }
-        Ok(Asked { host: self.told(id).await?, newly_trusted, failed })
+        Ok(KeyScan { host: self.publish_host(id).await?, newly_trusted, failure })
     }
 
     /// Writes what follows from what a host showed; `row` is its row as `tx` sees it.
-    pub(super) async fn judge_shown(
+    pub(super) async fn update_trust(
         &self,
         tx: &mut Tx,
         row: &HostSummary,
-        shown: &Shown,
+        presented: &PresentedKeys,
         now: Timestamp,
-    ) -> Result<Verdict, CoreError> {
+    ) -> Result<TrustVerdict, CoreError> {
         let pasted = tx.pasted_keys(&row.id).await?;
-        let verdict = judge(&row.trust, &pasted, shown);
+        let verdict = evaluate_trust(&row.trust, &pasted, presented);
         tx.set_host_trust(&row.id, &verdict.trust).await?;
-        let by_lines = || AuditDraft::of(&pasted.by, "", "host.trust", &row.name);
-        let told = |warning: &String| matches!(&row.contact, Contact::Failed { reason, .. } if reason == warning);
-        let draft = match (&verdict.by, &verdict.warning) {
-            (Some(Voucher::Lines), _) => {
-                let said = format!("by pasted known_hosts lines: {}", fingerprints(&verdict.trust));
-                Some(by_lines().detail(&said))
+        let pasted_draft = || AuditDraft::by_name(&pasted.pasted_by, "", "host.trust", &row.name);
+        let is_already_reported =
+            |warning: &String| matches!(&row.contact, Contact::Failed { reason, .. } if reason == warning);
+        let draft = match (&verdict.new_source, &verdict.warning) {
+            (Some(TrustSource::KnownHosts), _) => {
+                let detail = format!("by pasted known_hosts lines: {}", fingerprints(&verdict.trust));
+                Some(pasted_draft().detail(&detail))
             }
-            (Some(Voucher::Authority(name)), _) => {
-                let said = format!("by a certificate from {name}");
-                Some(AuditDraft::by_console("host.trust", &row.name).detail(&said))
+            (Some(TrustSource::Authority(name)), _) => {
+                let detail = format!("by a certificate from {name}");
+                Some(AuditDraft::by_console("host.trust", &row.name).detail(&detail))
             }
-            (None, Some(warning)) if !pasted.by.is_empty() && !told(warning) => {
-                Some(by_lines().detail(warning).outcome(AuditOutcome::Failed))
+            (None, Some(warning)) if !pasted.pasted_by.is_empty() && !is_already_reported(warning) => {
+                Some(pasted_draft().detail(warning).outcome(AuditOutcome::Failed))
             }
             _ => None,
         };
@@ -157,51 +158,52 @@ impl Hosts {
     }
 
     /// The keys that a host offers and what its certificate is worth, asked for the way that leads there.
-    async fn shown(&self, row: &HostSummary) -> Result<Shown, String> {
+    async fn presented_keys(&self, row: &HostSummary) -> Result<PresentedKeys, String> {
         let pool = self.pool().map_err(|error| error.to_string())?;
-        let target = self.unpinned(row.clone()).await?;
-        let keys = pool.scan(&target, SCAN_DEADLINE).await;
+        let target = self.unpinned_target(row.clone()).await?;
+        let keys = pool.scan_host_keys(&target, SCAN_DEADLINE).await;
         // A direct scan names the address, and a scan through a jump host names the host.
-        let keys = keys.map_err(|error| quorate_remote::beside(&row.name, error.beside(&row.address)))?;
-        Ok(Shown { keys, certificate: self.certificate(row).await })
+        let keys = keys
+            .map_err(|error| quorate_remote::strip_host_prefix(&row.name, error.message_without_host(&row.address)))?;
+        Ok(PresentedKeys { keys, certificate: self.certificate_status(row).await })
     }
 
     /// What a host's certificate is worth: ssh tries each authority that may vouch for its address.
-    pub(super) async fn certificate(&self, row: &HostSummary) -> Certificate {
-        self.try_authorities(row).await.unwrap_or_else(|why| {
-            tracing::info!(host = %row.id, why, "cannot fetch the host certificate");
-            Certificate::Unknown
+    pub(super) async fn certificate_status(&self, row: &HostSummary) -> CertificateStatus {
+        self.try_authorities(row).await.unwrap_or_else(|reason| {
+            tracing::info!(host = %row.id, why = reason, "cannot fetch the host certificate");
+            CertificateStatus::Unknown
         })
     }
 
-    async fn try_authorities(&self, row: &HostSummary) -> Result<Certificate, String> {
-        let words = |error: &dyn std::error::Error| crate::error::chain(error);
-        let cas = self.store.host_cas().await.map_err(|error| words(&error))?;
+    async fn try_authorities(&self, row: &HostSummary) -> Result<CertificateStatus, String> {
+        let to_message = |error: &dyn std::error::Error| crate::error::chain(error);
+        let cas = self.store.host_cas().await.map_err(|error| to_message(&error))?;
         if cas.is_empty() {
-            return Ok(Certificate::None);
+            return Ok(CertificateStatus::Missing);
         }
         let mut lines = String::new();
         for ca in &cas {
             let _ = writeln!(lines, "@cert-authority {} {}", ca.patterns, ca.key.line);
         }
-        let known = KnownHosts::read(&lines).map_err(|_| "cannot parse a certificate authority")?;
+        let known = KnownHosts::parse(&lines).map_err(|_| "cannot parse a certificate authority")?;
         // Its port says nothing of whom an authority may vouch for, unless a pattern names it.
-        let mut naming = known.naming(&row.address, 22).await.map_err(|error| words(&error))?;
+        let mut matching = known.matching(&row.address, 22).await.map_err(|error| to_message(&error))?;
         if row.port != 22 {
-            naming.extend(known.naming(&row.address, row.port).await.map_err(|error| words(&error))?);
+            matching.extend(known.matching(&row.address, row.port).await.map_err(|error| to_message(&error))?);
         }
-        let (mut bad, pool) = (None, self.pool().map_err(|error| words(&error))?);
-        for ca in naming.iter().filter_map(|line| cas.get(line.number - 1)) {
-            let pinned = self.certified_by(&row.id, ca).await?;
-            let target = Target { pinned, ..self.unpinned(row.clone()).await? };
-            match pool.greet(&target, SCAN_DEADLINE).await {
-                Ok(()) => return Ok(Certificate::Of(ca.id.clone(), ca.name.clone())),
+        let (mut rejection, pool) = (None, self.pool().map_err(|error| to_message(&error))?);
+        for ca in matching.iter().filter_map(|line| cas.get(line.number - 1)) {
+            let pinned = self.pinned_keys_for_ca(&row.id, ca).await?;
+            let target = Target { pinned, ..self.unpinned_target(row.clone()).await? };
+            match pool.verify_host_key(&target, SCAN_DEADLINE).await {
+                Ok(()) => return Ok(CertificateStatus::Valid(ca.id.clone(), ca.name.clone())),
                 Err(RemoteError::HostKeyChanged { .. }) => {}
-                Err(error @ RemoteError::Certificate { .. }) => bad = Some(error.to_string()),
+                Err(error @ RemoteError::Certificate { .. }) => rejection = Some(error.to_string()),
                 Err(error) => return Err(error.to_string()),
             }
         }
-        Ok(bad.map_or(Certificate::None, Certificate::Bad))
+        Ok(rejection.map_or(CertificateStatus::Missing, CertificateStatus::Invalid))
     }
 
     /// Pins the offered keys with these fingerprints; what was pinned before is replaced.
@@ -216,7 +218,7 @@ impl Hosts {
     ) -> Result<HostSummary, CoreError> {
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
-        let row = history::row(&mut tx, id).await?;
+        let row = history::load_host(&mut tx, id).await?;
         let offered = match &row.trust {
             Trust::Waiting { offered } | Trust::Changed { offered, .. } => offered,
             Trust::Trusted { keys, .. } => keys,
@@ -242,34 +244,34 @@ impl Hosts {
         tx.set_pasted_keys(id, &PastedKeys { keys: Vec::new(), ..pasted }).await?;
         let draft = AuditDraft::by(permit.actor(), "host.trust", &row.name).detail(&fingerprints.join(", "));
         draft.write(&mut tx, now).await?;
-        history::tell(&mut tx, &row, &permit.actor().label(), now).await?;
+        history::record_changes(&mut tx, &row, &permit.actor().label(), now).await?;
         tx.commit().await?;
-        self.enter_anew(id).await?;
-        self.look_again(id);
-        self.shown_to(permit.actor(), self.told(id).await?).await
+        self.on_trust_changed(id).await?;
+        self.inspect_in_background(id);
+        self.redact_host(permit.actor(), self.publish_host(id).await?).await
     }
 
     /// Lets go of connections that were held against another pin, and asks for the keys of the hosts that are reached through `id` and
     /// could not be asked before.
-    pub(super) async fn enter_anew(&self, id: &HostId) -> Result<(), CoreError> {
-        self.pool()?.forget(id).await;
-        self.fetch_behind(id).await
+    pub(super) async fn on_trust_changed(&self, id: &HostId) -> Result<(), CoreError> {
+        self.pool()?.remove(id).await;
+        self.scan_hosts_behind(id).await
     }
 
     /// Lets go of a host whose trust was taken away, and asks it for its keys: something else may speak for it.
-    pub(crate) async fn no_longer_trusted(&self, id: HostId) -> Result<(), CoreError> {
-        self.pool()?.forget(&id).await;
-        self.told(&id).await?;
-        self.fetch_in_background(id);
+    pub(crate) async fn on_trust_revoked(&self, id: HostId) -> Result<(), CoreError> {
+        self.pool()?.remove(&id).await;
+        self.publish_host(&id).await?;
+        self.scan_keys_in_background(id);
         Ok(())
     }
 
     /// Asks for the keys of the hosts that are reached through `id` and could not be asked before.
-    pub(super) async fn fetch_behind(&self, id: &HostId) -> Result<(), CoreError> {
+    pub(super) async fn scan_hosts_behind(&self, id: &HostId) -> Result<(), CoreError> {
         for host in self.store.hosts().await? {
-            let waits = matches!(&host.trust, Trust::Waiting { offered } if offered.is_empty());
-            if waits && host.jump.as_ref() == Some(id) {
-                self.fetch_in_background(host.id);
+            let is_unscanned = matches!(&host.trust, Trust::Waiting { offered } if offered.is_empty());
+            if is_unscanned && host.jump.as_ref() == Some(id) {
+                self.scan_keys_in_background(host.id);
             }
         }
         Ok(())

@@ -2,7 +2,7 @@
 //! says which; it names only keys that the asker may see, and looks in no masked value; a search takes a slice of time or
 //! bytes a call, so that it can be shown as it goes and given up. The index itself is `quorate_keys::Keeper`'s.
 
-use super::{client::KeyClient, unhurried};
+use super::{client::KeyClient, run_blocking};
 use crate::{
     error::{CoreError, chain},
     jobs::Jobs,
@@ -12,32 +12,32 @@ use crate::{
 use async_trait::async_trait;
 use quorate_domain::{
     Action, ClusterId, Problem, ProblemKind, Timestamp,
+    json_u64::JsonU64,
     keys::{IndexPhase, IndexState, Key, KeyPage, KeyQuery, KeySearch, SearchPage, Source},
-    wide::Wide,
 };
 use quorate_etcd::{MemberClient, RangeEnd};
-use quorate_keys::{Keeper, Matcher, Members, Visible, pager};
+use quorate_keys::{IndexMaintainer, IndexSource, Matcher, VisibleKeys, pager};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// How long etcd may take for a page or a slice of a search.
-const ANSWER: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an index is searched for one call.
-const SLICE: Duration = Duration::from_millis(150);
+const SEARCH_TIME_SLICE: Duration = Duration::from_millis(150);
 /// Bytes of values that one call reads.
-const BYTES: usize = 16 << 20;
+const MAX_BYTES_PER_CALL: usize = 16 << 20;
 /// How long a page that only the index can give waits for it.
-const SOON: Duration = Duration::from_secs(1);
+const INDEX_BUILD_WAIT: Duration = Duration::from_secs(1);
 /// How long an answer to a change waits until the index shows it.
-const OWN_CHANGE: Duration = Duration::from_millis(500);
+const INDEX_CATCH_UP_WAIT: Duration = Duration::from_millis(500);
 /// How often it is looked for indexes that nobody looks at.
-const SWEEP_EVERY: Duration = Duration::from_secs(60);
+const EVICTION_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Keys {
     pub(crate) fn start_idle_index_job(&self, jobs: &Jobs) {
-        jobs.every("idle_index", SWEEP_EVERY, self, |service| async move {
-            service.parts.indexes.sweep(Instant::now());
-            service.sweep_opened();
+        jobs.every("idle_index", EVICTION_INTERVAL, self, |service| async move {
+            service.caches.indexes.evict_idle(Instant::now());
+            service.close_idle_snapshots();
             Ok(())
         });
     }
@@ -49,51 +49,55 @@ impl Keys {
     /// answer.
     pub async fn keys_page(&self, permit: &Permit<act::ViewKeys>, query: &KeyQuery) -> Result<KeyPage, CoreError> {
         let cluster = permit.cluster()?;
-        let visible = self.visible_to(permit.actor(), cluster).await?;
-        let keeper = self.key_index_of(cluster)?;
+        let visible = self.listable_keys(permit.actor(), cluster).await?;
+        let maintainer = self.key_index_of(cluster)?;
         if query.descending {
             // A small cluster's is there in a moment; a page in the other order would only be thrown away.
-            keeper.built(SOON).await;
+            maintainer.wait_until_built(INDEX_BUILD_WAIT).await;
         }
-        let narrowed = if visible.is_all() {
+        let restriction_note = if visible.is_all() {
             ""
         } else {
             "Only keys that both you and the console's etcd user can access are listed."
         };
-        let (wanted, seen, from) = (query.clone(), visible.clone(), keeper.clone());
-        let (found, index) = unhurried(move || (from.read(|index| index.page(&wanted, &seen)), from.state())).await?;
-        if let Some((entries, next, keys)) = found {
-            let (source, revision, note) = (Source::Index, index.revision, narrowed.to_owned());
-            return Ok(KeyPage { source, revision, entries, next, keys: Some(Wide(keys)), note, index });
+        let (index_query, index_visible, source_index) = (query.clone(), visible.clone(), maintainer.clone());
+        let (index_page, index) = run_blocking(move || {
+            (source_index.read(|index| index.page(&index_query, &index_visible)), source_index.state())
+        })
+        .await?;
+        if let Some((entries, next, keys)) = index_page {
+            let (source, revision, note) = (Source::Index, index.revision, restriction_note.to_owned());
+            return Ok(KeyPage { source, revision, entries, next, keys: Some(JsonU64(keys)), note, index });
         }
         if query.descending && query.after.is_some() {
-            let why = format!("Descending order requires the key index, but {}", missing(&index));
-            return Err(Problem::field("descending", why).into());
+            let message = format!("Descending order requires the key index, but {}", unavailable_reason(&index));
+            return Err(Problem::field("descending", message).into());
         }
-        let page =
-            self.ask_for_keys(cluster, async |client| pager::page(&client, query, &visible, ANSWER).await).await?;
+        let page = self
+            .read_with_failover(cluster, async |client| pager::page(&client, query, &visible, REQUEST_TIMEOUT).await)
+            .await?;
         // From here on there may be an index, which would go on in the other order.
         let next = page.next.filter(|_| !query.descending);
-        let order = match query.descending {
+        let order_note = match query.descending {
             true => "Only the first keys are listed, in ascending order, because the key index is unavailable.",
             false => "",
         };
         Ok(KeyPage {
             source: Source::Etcd,
-            revision: Wide(page.revision),
+            revision: JsonU64(page.revision),
             entries: page.entries,
             next,
-            keys: page.keys.map(Wide),
-            note: sentences(&[&page.note, narrowed, order]),
+            keys: page.keys.map(JsonU64),
+            note: join_sentences(&[&page.note, restriction_note, order_note]),
             index,
         })
     }
 
     /// Lets the index of a cluster, if there is one, come to `revision`, so that whoever wrote sees it in the next page.
-    pub(crate) async fn await_index(&self, cluster: &ClusterId, revision: Wide) {
-        let keeper = self.parts.indexes.peek(cluster);
-        if let Some(keeper) = keeper {
-            keeper.reached(revision.0, OWN_CHANGE).await;
+    pub(crate) async fn await_index(&self, cluster: &ClusterId, revision: JsonU64) {
+        let maintainer = self.caches.indexes.peek(cluster);
+        if let Some(maintainer) = maintainer {
+            maintainer.wait_for_revision(revision.0, INDEX_CATCH_UP_WAIT).await;
         }
     }
 
@@ -119,23 +123,27 @@ impl Keys {
         }
         let cluster = permit.cluster()?;
         let matcher = matcher(search)?;
-        let visible = self.visible_to(permit.actor(), cluster).await?;
-        let keeper = self.key_index_of(cluster)?;
-        let (wanted, pattern, seen, from) = (search.clone(), matcher.clone(), visible.clone(), keeper.clone());
-        let found = unhurried(move || (from.search(&wanted, &pattern, &seen, SLICE), from.state()));
-        let (found, index) = found.await?;
-        if let Some(page) = found {
+        let visible = self.listable_keys(permit.actor(), cluster).await?;
+        let maintainer = self.key_index_of(cluster)?;
+        let (index_search, pattern, index_visible, source_index) =
+            (search.clone(), matcher.clone(), visible.clone(), maintainer.clone());
+        let index_result = run_blocking(move || {
+            (source_index.search(&index_search, &pattern, &index_visible, SEARCH_TIME_SLICE), source_index.state())
+        });
+        let (index_result, index) = index_result.await?;
+        if let Some(page) = index_result {
             return Ok(page);
         }
-        let changed = self.changed(cluster, &keeper, search).await;
+        let changed = self.changed_since_filter(cluster, &maintainer, search).await;
         let mut page = self
-            .ask_for_keys(cluster, async |client| {
-                pager::search_keys(&client, search, &matcher, (&visible, changed.clone()), ANSWER).await
+            .read_with_failover(cluster, async |client| {
+                pager::search_keys(&client, search, &matcher, (&visible, changed.clone()), REQUEST_TIMEOUT).await
             })
             .await?;
-        page.of = self.keys_below(cluster, &keeper, (&visible, &search.prefix), search.after.is_none()).await?;
-        let asked = format!("etcd was queried directly because {}.", missing(&index));
-        page.note = sentences(&[&page.note, &asked]);
+        page.total =
+            self.count_keys_under(cluster, &maintainer, (&visible, &search.prefix), search.after.is_none()).await?;
+        let fallback_note = format!("etcd was queried directly because {}.", unavailable_reason(&index));
+        page.note = join_sentences(&[&page.note, &fallback_note]);
         Ok(page)
     }
 
@@ -152,19 +160,29 @@ impl Keys {
         let matcher = matcher(search)?;
         let search = KeySearch { in_values: true, ..search.clone() };
         let masked = self.key_settings_of(cluster).await?.masked;
-        let readable = self.visible(permit.actor(), cluster, Action::ReadValues).await?;
-        let open = readable.intersect(&Visible::of_ranges(outside(&masked)));
-        let left_out = readable.below(search.prefix.as_bytes()) != open.below(search.prefix.as_bytes());
-        let keeper = self.key_index_of(cluster)?;
-        let changed = self.changed(cluster, &keeper, &search).await;
+        let readable = self.permitted_keys(permit.actor(), cluster, Action::ReadValues).await?;
+        let unmasked = readable.intersect(&VisibleKeys::from_ranges(ranges_outside(&masked)));
+        let skips_masked =
+            readable.ranges_under(search.prefix.as_bytes()) != unmasked.ranges_under(search.prefix.as_bytes());
+        let maintainer = self.key_index_of(cluster)?;
+        let changed = self.changed_since_filter(cluster, &maintainer, &search).await;
         let mut page = self
-            .ask_for_keys(cluster, async |client| {
-                pager::search_values(&client, &search, &matcher, (&open, changed.clone()), BYTES, ANSWER).await
+            .read_with_failover(cluster, async |client| {
+                pager::search_values(
+                    &client,
+                    &search,
+                    &matcher,
+                    (&unmasked, changed.clone()),
+                    MAX_BYTES_PER_CALL,
+                    REQUEST_TIMEOUT,
+                )
+                .await
             })
             .await?;
-        page.of = self.keys_below(cluster, &keeper, (&open, &search.prefix), search.after.is_none()).await?;
-        if left_out {
-            page.note = sentences(&[&page.note, "Keys with masked values were skipped."]);
+        page.total =
+            self.count_keys_under(cluster, &maintainer, (&unmasked, &search.prefix), search.after.is_none()).await?;
+        if skips_masked {
+            page.note = join_sentences(&[&page.note, "Keys with masked values were skipped."]);
         }
         Ok(page)
     }
@@ -180,58 +198,60 @@ impl Keys {
         after: Option<&Key>,
     ) -> Result<SearchPage, CoreError> {
         let cluster = permit.cluster()?;
-        let visible = self.visible_to(permit.actor(), cluster).await?;
-        let keeper = self.key_index_of(cluster)?;
+        let visible = self.listable_keys(permit.actor(), cluster).await?;
+        let maintainer = self.key_index_of(cluster)?;
         let (sizes, next) = self
-            .ask_for_keys(cluster, async |client| {
-                pager::scan_sizes(&client, prefix, after, &visible, BYTES, ANSWER).await
+            .read_with_failover(cluster, async |client| {
+                pager::scan_sizes(&client, prefix, after, &visible, MAX_BYTES_PER_CALL, REQUEST_TIMEOUT).await
             })
             .await?;
-        let of = self.keys_below(cluster, &keeper, (&visible, prefix), after.is_none()).await?;
-        let looked = Wide(sizes.len() as u64);
-        let read = Wide(sizes.iter().map(|(key, _, size)| key.0.len() as u64 + size).sum());
-        let (to, at) = (keeper.clone(), self.clock.now());
-        let set = move || {
-            to.set_sizes(&sizes, at);
-            to.state()
+        let total = self.count_keys_under(cluster, &maintainer, (&visible, prefix), after.is_none()).await?;
+        let scanned_keys = JsonU64(sizes.len() as u64);
+        let bytes_read = JsonU64(sizes.iter().map(|(key, _, size)| key.0.len() as u64 + size).sum());
+        let (target_index, measured_at) = (maintainer.clone(), self.clock.now());
+        let store_sizes = move || {
+            target_index.set_sizes(&sizes, measured_at);
+            target_index.state()
         };
-        let index = unhurried(set).await?;
+        let index = run_blocking(store_sizes).await?;
         let note = match index.phase {
             IndexPhase::Live | IndexPhase::Behind => String::new(),
-            _ => format!("The sizes were not saved because {}.", missing(&index)),
+            _ => format!("The sizes were not saved because {}.", unavailable_reason(&index)),
         };
-        Ok(SearchPage { hits: Vec::new(), next, looked, read, of, note })
+        Ok(SearchPage { hits: Vec::new(), next, scanned: scanned_keys, bytes_read, total, note })
     }
 
     /// The index of a cluster, begun where there is none. Counts as looking.
-    pub(super) fn key_index_of(&self, cluster: &ClusterId) -> Result<Arc<Keeper>, CoreError> {
+    pub(super) fn key_index_of(&self, cluster: &ClusterId) -> Result<Arc<IndexMaintainer>, CoreError> {
         // Nothing is listed of what is not open yet.
-        self.opened.client(cluster).map_or_else(|| self.clusters.view_of(cluster).map(drop), |open| open.map(drop))?;
-        let parts = &self.parts;
-        let begin = || {
-            let members = KeyMembers { service: self.clone(), cluster: cluster.clone() };
-            Keeper::start(Arc::new(members), self.budget.clone())
+        self.opened
+            .client(cluster)
+            .map_or_else(|| self.clusters.view_of(cluster).map(drop), |client| client.map(drop))?;
+        let caches = &self.caches;
+        let start = || {
+            let members = ClusterIndexSource { service: self.clone(), cluster: cluster.clone() };
+            IndexMaintainer::start(Arc::new(members), self.budget.clone())
         };
-        let kept = parts.indexes.look(cluster, Instant::now(), begin);
-        kept.ok_or_else(|| Problem::new(ProblemKind::Unavailable, "The console is shutting down").into())
+        let maintainer = caches.indexes.get_or_create(cluster, Instant::now(), start);
+        maintainer.ok_or_else(|| Problem::new(ProblemKind::Unavailable, "The console is shutting down").into())
     }
 }
 
 /// Whom an index asks.
-struct KeyMembers {
+struct ClusterIndexSource {
     service: Keys,
     cluster: ClusterId,
 }
 
 #[async_trait]
-impl Members for KeyMembers {
+impl IndexSource for ClusterIndexSource {
     async fn client(&self) -> Result<MemberClient, String> {
-        let words = |error: CoreError| match error {
+        let message = |error: CoreError| match error {
             CoreError::Problem(problem) if problem.detail.is_empty() => problem.title,
             CoreError::Problem(problem) => format!("{}: {}", problem.title, problem.detail),
             error => chain(&error),
         };
-        let client: KeyClient = self.service.key_client(&self.cluster).await.map_err(words)?;
+        let client: KeyClient = self.service.key_client(&self.cluster).await.map_err(message)?;
         Ok(client.member().clone())
     }
 
@@ -239,8 +259,8 @@ impl Members for KeyMembers {
         self.service.now()
     }
 
-    async fn noted(&self) -> Vec<(Timestamp, Wide)> {
-        self.service.noted_revisions(&self.cluster).await
+    async fn revision_history(&self) -> Vec<(Timestamp, JsonU64)> {
+        self.service.revision_history(&self.cluster).await
     }
 }
 
@@ -250,23 +270,23 @@ fn matcher(search: &KeySearch) -> Result<Arc<Matcher>, CoreError> {
 }
 
 /// Why there is no index, to follow "because".
-fn missing(index: &IndexState) -> String {
+fn unavailable_reason(index: &IndexState) -> String {
     match index.phase {
         IndexPhase::Building => {
             format!("the key index is still being built ({} of {} keys)", index.keys.0, index.expected.0)
         }
         IndexPhase::TooLarge => "the keys exceed the memory limit of the key index".to_owned(),
-        _ if index.why.is_empty() => "the key index is unavailable".to_owned(),
-        _ => format!("the key index is unavailable ({})", index.why),
+        _ if index.reason.is_empty() => "the key index is unavailable".to_owned(),
+        _ => format!("the key index is unavailable ({})", index.reason),
     }
 }
 
-fn sentences(parts: &[&str]) -> String {
+fn join_sentences(parts: &[&str]) -> String {
     parts.iter().filter(|part| !part.is_empty()).copied().collect::<Vec<_>>().join(" ")
 }
 
 /// The ranges of all keys that start with none of `prefixes`.
-pub(super) fn outside(prefixes: &[Key]) -> Vec<(Vec<u8>, RangeEnd)> {
+pub(super) fn ranges_outside(prefixes: &[Key]) -> Vec<(Vec<u8>, RangeEnd)> {
     let mut sorted: Vec<&Key> = prefixes.iter().collect();
     sorted.sort();
     let (mut ranges, mut from) = (Vec::new(), Vec::new());
@@ -274,7 +294,7 @@ pub(super) fn outside(prefixes: &[Key]) -> Vec<(Vec<u8>, RangeEnd)> {
         if prefix.0 > from {
             ranges.push((from.clone(), RangeEnd::Before(prefix.0.clone())));
         }
-        match prefix.end() {
+        match prefix.prefix_end() {
             Some(end) => from = from.max(end.0),
             None => return ranges,
         }
@@ -294,10 +314,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_lies_outside_of_prefixes_is_every_other_key(prefixes in vec(key(), 0..5), key in key()) {
+        fn ranges_outside_cover_exactly_the_keys_without_a_prefix(prefixes in vec(key(), 0..5), key in key()) {
             let prefixes: Vec<Key> = prefixes.into_iter().map(Key).collect();
             let masked = prefixes.iter().any(|prefix| prefix.is_prefix_of(&key));
-            let ranges = outside(&prefixes);
+            let ranges = ranges_outside(&prefixes);
             let inside = |(from, end): &(Vec<u8>, RangeEnd)| {
                 *from <= key && match end {
                     RangeEnd::Single => *from == key,
@@ -310,12 +330,12 @@ mod tests {
     }
 
     #[test]
-    fn why_there_is_no_index_reads_as_the_end_of_a_sentence() {
+    fn unavailable_reason_is_a_clause() {
         let mut state =
-            IndexState { phase: IndexPhase::Building, keys: Wide(7), expected: Wide(9), ..Default::default() };
-        assert_eq!(missing(&state), "the key index is still being built (7 of 9 keys)");
-        state = IndexState { why: "no member is reachable".into(), ..IndexState::default() };
-        assert_eq!(missing(&state), "the key index is unavailable (no member is reachable)");
-        assert_eq!(sentences(&["", "One.", "", "Two."]), "One. Two.");
+            IndexState { phase: IndexPhase::Building, keys: JsonU64(7), expected: JsonU64(9), ..Default::default() };
+        assert_eq!(unavailable_reason(&state), "the key index is still being built (7 of 9 keys)");
+        state = IndexState { reason: "no member is reachable".into(), ..IndexState::default() };
+        assert_eq!(unavailable_reason(&state), "the key index is unavailable (no member is reachable)");
+        assert_eq!(join_sentences(&["", "One.", "", "Two."]), "One. Two.");
     }
 }

@@ -14,7 +14,7 @@ use quorate_domain::{
     cluster::ClusterRecord,
     etcd_auth::{EtcdAuth, EtcdPermission, ROOT, check_name, check_password, check_permissions},
 };
-use quorate_etcd::{EtcdError, Material, MemberClient};
+use quorate_etcd::{EtcdError, MemberClient, RawCredentials};
 use secrecy::{ExposeSecret, SecretString};
 
 /// A change to one user or role.
@@ -36,7 +36,7 @@ pub enum EtcdChange {
 
 impl EtcdChange {
     /// The action and the detail of the audit record.
-    fn audited(&self, name: &str) -> (&'static str, String) {
+    fn audit_entry(&self, name: &str) -> (&'static str, String) {
         let list = |items: Vec<String>| if items.is_empty() { "none".to_owned() } else { items.join(", ") };
         match self {
             Self::PutUser { password, roles } => {
@@ -72,14 +72,14 @@ impl EtcdChange {
         match self {
             Self::PutUser { password, roles } => {
                 // Not `--no-password`, because etcd would then ignore every later password.
-                let first = password.clone().unwrap_or_else(|| hex::encode(random::bytes::<20>()).into());
-                let added = auth.user(name).is_none() && etcd.add_user(name, &first).await?;
+                let initial_password = password.clone().unwrap_or_else(|| hex::encode(random::bytes::<20>()).into());
+                let added = auth.user(name).is_none() && etcd.add_user(name, &initial_password).await?;
                 let before = auth.user(name).map(|user| user.roles.as_slice()).unwrap_or_default();
                 let after = roles.as_deref().unwrap_or(before);
-                for role in missing(after, before) {
+                for role in roles_not_in(after, before) {
                     etcd.grant_role(name, role).await?;
                 }
-                for role in missing(before, after) {
+                for role in roles_not_in(before, after) {
                     etcd.revoke_role(name, role).await?;
                 }
                 // Last, because it ends the console's own session if this is its user.
@@ -98,8 +98,8 @@ impl EtcdChange {
     }
 }
 
-fn missing<'a>(roles: &'a [String], from: &[String]) -> Vec<&'a String> {
-    roles.iter().filter(|role| !from.contains(role)).collect()
+fn roles_not_in<'a>(roles: &'a [String], others: &[String]) -> Vec<&'a String> {
+    roles.iter().filter(|role| !others.contains(role)).collect()
 }
 
 impl Keys {
@@ -126,10 +126,10 @@ impl Keys {
     ) -> Result<(), CoreError> {
         let record = self.clusters.record_of(permit.cluster()?).await?;
         self.auth.check_dangerous(permit.actor(), &format!("{}: change etcd users and roles", record.name)).await?;
-        let (action, detail) = change.audited(&name);
-        let (service, row) = (self.clone(), AuditDraft::by(permit.actor(), action, &record.name).detail(&detail));
+        let (action, detail) = change.audit_entry(&name);
+        let (service, draft) = (self.clone(), AuditDraft::by(permit.actor(), action, &record.name).detail(&detail));
         // A caller that disconnects must not separate the change from the stored password and the audit record.
-        let task = tokio::spawn(async move { service.apply_etcd_change(&record, &name, &change, row).await });
+        let task = tokio::spawn(async move { service.apply_etcd_change(&record, &name, &change, draft).await });
         task.await.map_err(|error| CoreError::caused("the task that changes etcd users failed", error))?
     }
 
@@ -138,7 +138,7 @@ impl Keys {
         record: &ClusterRecord,
         name: &str,
         change: &EtcdChange,
-        row: AuditDraft,
+        draft: AuditDraft,
     ) -> Result<(), CoreError> {
         let client = self.key_client(&record.id).await?;
         let etcd = client.member();
@@ -149,7 +149,7 @@ impl Keys {
             _ => None,
         };
         if let Err(error) = change.send(name, &auth, etcd).await {
-            self.audit.record(row.outcome(AuditOutcome::Failed)).await?;
+            self.audit.record(draft.outcome(AuditOutcome::Failed)).await?;
             if own_password.is_some() && error.may_have_happened() {
                 let advice = "If the console can no longer log in, enter the new password under Actions → Connection.";
                 let title = format!("etcd did not confirm the new password: {error}");
@@ -158,22 +158,22 @@ impl Keys {
             return Err(problem(&client, error));
         }
         if let (Some(password), Some(access)) = (own_password, &record.access) {
-            let store = move |material: &mut Material| {
+            let store = move |material: &mut RawCredentials| {
                 material.password = password;
                 Ok(())
             };
             self.clusters.update_access(&record.id, access, store).await?;
-            self.forget(&record.id);
+            self.evict_cluster(&record.id);
         }
-        self.audit.record(row).await
+        self.audit.record(draft).await
     }
 }
 
 fn problem(client: &KeyClient, error: EtcdError) -> CoreError {
-    if error.is_silence() {
-        client.silent();
+    if error.is_unresponsive() {
+        client.mark_unreachable();
     }
-    if !error.is_about_login() {
+    if !error.is_auth_error() {
         return key_problem(error);
     }
     let detail = format!("{error}. Under Actions → Connection, enter the login of an etcd user with the role root.");

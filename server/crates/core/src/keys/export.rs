@@ -1,27 +1,27 @@
 //! Keys as files. Invariant: a file shows one revision, the one that its answer names; values of masked keys are in it only when
 //! that was asked for; an audit row stands before the first byte leaves. What files look like is `quorate_keys::files`'.
 
-use super::{browse::outside, client::key_problem};
+use super::{browse::ranges_outside, client::key_problem};
 use crate::{
     audit::AuditDraft,
     error::CoreError,
     keys::Keys,
     permit::{Permit, act},
 };
-use quorate_domain::{Action, ClusterId, Scope, keys::Key, wide::Wide, words};
+use quorate_domain::{Action, ClusterId, Scope, json_u64::JsonU64, keys::Key, plural};
 use quorate_etcd::{Range, RangeEnd, RangeReply};
 use quorate_keys::{
-    KeyRange, Reader, Visible,
-    files::{EtcdctlHeader, ExportError, FileFormat, Record, Writer},
+    KeyRange, RangeReader, VisibleKeys,
+    files::{EtcdctlHeader, ExportError, FileFormat, KeyFileWriter, KeyRecord},
 };
 use std::{io, time::Duration};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 /// How long etcd may take for one page of an export, or a count.
-const ANSWER: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Parts that are made before somebody takes them; each is about a page of etcd's.
-const AHEAD: usize = 2;
+const BUFFERED_PARTS: usize = 2;
 
 /// What is exported.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub struct ExportQuery {
     /// Only the key that is called so, and none that starts so.
     pub exact: bool,
     /// As they were at this revision; now, if none.
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
     /// How the file is written.
     pub format: FileFormat,
     /// With the values of masked keys; leaves its mark in the audit row.
@@ -41,11 +41,11 @@ pub struct ExportQuery {
 /// A file on its way out.
 pub struct Export {
     /// The revision that it shows.
-    pub revision: Wide,
+    pub revision: JsonU64,
     /// Keys in it.
-    pub keys: Wide,
+    pub keys: JsonU64,
     /// Keys that are not in it because their values are masked.
-    pub left_out: Wide,
+    pub omitted: JsonU64,
     /// Its parts in order. After an error the file is not whole.
     pub parts: ReceiverStream<io::Result<Vec<u8>>>,
 }
@@ -60,39 +60,41 @@ impl Keys {
         permit: &Permit<act::ReadValues>,
         query: &ExportQuery,
     ) -> Result<Export, CoreError> {
-        let cluster = prefix_of(permit, &query.prefix)?;
+        let cluster = permitted_cluster(permit, &query.prefix)?;
         let masked = self.key_settings_of(cluster).await?.masked;
-        let mut readable = self.visible(permit.actor(), cluster, Action::ReadValues).await?;
+        let mut readable = self.permitted_keys(permit.actor(), cluster, Action::ReadValues).await?;
         if query.exact {
-            readable = readable.intersect(&Visible::of_ranges([(query.prefix.0.clone(), RangeEnd::Single)]));
+            readable = readable.intersect(&VisibleKeys::from_ranges([(query.prefix.0.clone(), RangeEnd::Single)]));
         }
-        let open = readable.intersect(&Visible::of_ranges(outside(&masked)));
-        let chosen = if query.reveal { &readable } else { &open };
+        let unmasked = readable.intersect(&VisibleKeys::from_ranges(ranges_outside(&masked)));
+        let exported = if query.reveal { &readable } else { &unmasked };
         let prefix = query.prefix.as_bytes();
-        let ranges = chosen.below(prefix);
-        let mut reader = Reader::new(ranges.clone(), query.revision.map(|revision| revision.0), false);
-        let first = self.ask_for_keys(cluster, async |client| reader.ask(&client, ANSWER).await).await?;
-        reader.took(&first);
+        let ranges = exported.ranges_under(prefix);
+        let mut reader = RangeReader::new(ranges.clone(), query.revision.map(|revision| revision.0), false);
+        let first_page =
+            self.read_with_failover(cluster, async |client| reader.fetch_page(&client, REQUEST_TIMEOUT).await).await?;
+        reader.advance(&first_page);
         let revision = reader.revision();
-        let keys = self.count(cluster, &ranges, revision).await?;
-        let everything = self.count(cluster, &readable.below(prefix), revision).await?;
+        let keys = self.count_keys(cluster, &ranges, revision).await?;
+        let readable_keys = self.count_keys(cluster, &readable.ranges_under(prefix), revision).await?;
         let header = self.header(cluster, query.format, revision).await?;
         let draft = AuditDraft::by(permit.actor(), "key.export", &self.audit.key_object(cluster, &query.prefix).await?);
-        let with = if query.reveal && chosen != &open { ", with masked values" } else { "" };
-        let counted = words::counted(keys, "key");
-        let detail = format!("{counted} at revision {revision}, {}{with}", query.format.as_str());
+        let masked_note = if query.reveal && exported != &unmasked { ", with masked values" } else { "" };
+        let key_count = plural::pluralize(keys, "key");
+        let detail = format!("{key_count} at revision {revision}, {}{masked_note}", query.format.as_str());
         self.audit.record(draft.detail(&detail)).await?;
-        let (parts, taken) = mpsc::channel(AHEAD);
-        let (service, from, format) = (self.clone(), cluster.clone(), query.format);
+        let (parts, receiver) = mpsc::channel(BUFFERED_PARTS);
+        let (service, source_cluster, format) = (self.clone(), cluster.clone(), query.format);
         let stop = self.stop.clone();
         tokio::spawn(stop.run_until_cancelled_owned(async move {
-            if let Err(error) = service.write_parts(&from, format, header, (reader, first), &parts).await {
+            if let Err(error) = service.write_parts(&source_cluster, format, header, (reader, first_page), &parts).await
+            {
                 // Whoever takes the file may be gone; nobody else needs to know.
                 let _ = parts.send(Err(error)).await;
             }
         }));
-        let left_out = Wide(everything.saturating_sub(keys));
-        Ok(Export { revision: Wide(revision), keys: Wide(keys), left_out, parts: ReceiverStream::new(taken) })
+        let omitted = JsonU64(readable_keys.saturating_sub(keys));
+        Ok(Export { revision: JsonU64(revision), keys: JsonU64(keys), omitted, parts: ReceiverStream::new(receiver) })
     }
 
     async fn write_parts(
@@ -100,37 +102,39 @@ impl Keys {
         cluster: &ClusterId,
         format: FileFormat,
         header: EtcdctlHeader,
-        (mut reader, first): (Reader, RangeReply),
+        (mut reader, first_page): (RangeReader, RangeReply),
         parts: &mpsc::Sender<io::Result<Vec<u8>>>,
     ) -> io::Result<()> {
-        let mut writer = Writer::new(Vec::new(), format, header).map_err(broken)?;
-        let mut page = first;
+        let mut writer = KeyFileWriter::new(Vec::new(), format, header).map_err(into_io_error)?;
+        let mut page = first_page;
         loop {
             for pair in page.pairs {
-                writer.record(&Record::from(pair)).map_err(broken)?;
+                writer.write_record(&KeyRecord::from(pair)).map_err(into_io_error)?;
             }
-            if parts.send(Ok(std::mem::take(writer.out()))).await.is_err() {
+            if parts.send(Ok(std::mem::take(writer.output_mut()))).await.is_err() {
                 return Ok(());
             }
             if reader.is_done() {
-                let rest = writer.finish().map_err(broken)?;
-                let _ = parts.send(Ok(rest)).await;
+                let trailer = writer.finish().map_err(into_io_error)?;
+                let _ = parts.send(Ok(trailer)).await;
                 return Ok(());
             }
-            let asked = self.ask_for_keys(cluster, async |client| reader.ask(&client, ANSWER).await).await;
-            page = asked.map_err(io::Error::other)?;
-            reader.took(&page);
+            let result = self
+                .read_with_failover(cluster, async |client| reader.fetch_page(&client, REQUEST_TIMEOUT).await)
+                .await;
+            page = result.map_err(io::Error::other)?;
+            reader.advance(&page);
         }
     }
 
     /// How many keys there are in ranges at a revision.
-    pub(super) async fn count(
+    pub(super) async fn count_keys(
         &self,
         cluster: &ClusterId,
         ranges: &[KeyRange],
         revision: u64,
     ) -> Result<u64, CoreError> {
-        let mut counted = 0;
+        let mut total = 0;
         for (from, end) in ranges {
             let range = Range {
                 from: from.clone(),
@@ -139,9 +143,12 @@ impl Keys {
                 count_only: true,
                 ..Range::default()
             };
-            counted += self.ask_for_keys(cluster, async |client| client.range(&range, ANSWER).await).await?.count;
+            total += self
+                .read_with_failover(cluster, async |client| client.range(&range, REQUEST_TIMEOUT).await)
+                .await?
+                .count;
         }
-        Ok(counted)
+        Ok(total)
     }
 
     async fn header(&self, cluster: &ClusterId, format: FileFormat, revision: u64) -> Result<EtcdctlHeader, CoreError> {
@@ -149,20 +156,23 @@ impl Keys {
             return Ok(EtcdctlHeader::default());
         }
         let client = self.key_client(cluster).await?;
-        let status = client.member().status(ANSWER).await.map_err(key_problem)?;
+        let status = client.member().status(REQUEST_TIMEOUT).await.map_err(key_problem)?;
         let (member_id, raft_term) = (status.member_id.0, status.status.raft_term.0);
         Ok(EtcdctlHeader { cluster_id: status.cluster_id, member_id, revision, raft_term })
     }
 }
 
-fn broken(ExportError::Io(error): ExportError) -> io::Error {
+fn into_io_error(ExportError::Io(error): ExportError) -> io::Error {
     error
 }
 
 /// The cluster of a permit, which must be for all keys below the prefix that was asked for.
-pub(super) fn prefix_of<'a>(permit: &'a Permit<act::ReadValues>, asked: &Key) -> Result<&'a ClusterId, CoreError> {
+pub(super) fn permitted_cluster<'a>(
+    permit: &'a Permit<act::ReadValues>,
+    requested: &Key,
+) -> Result<&'a ClusterId, CoreError> {
     match permit.scope() {
-        Scope::Keys(cluster, prefix) if *prefix == asked.0 => Ok(cluster),
+        Scope::Keys(cluster, prefix) if *prefix == requested.0 => Ok(cluster),
         _ => Err(CoreError::internal("the permit is for a different prefix")),
     }
 }

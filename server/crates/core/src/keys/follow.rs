@@ -3,8 +3,8 @@
 //! masked keys are not told. How a watch is taken up again is here, the watch itself is `etcd`'s.
 
 use super::{
-    edit::read::{ANSWER, Unread},
-    history::change,
+    edit::read::{KeyReadError, REQUEST_TIMEOUT},
+    history::key_change,
 };
 use crate::{
     error::CoreError,
@@ -14,11 +14,11 @@ use crate::{
 };
 use quorate_domain::{
     Action, ClusterId, Problem, Scope,
-    keys::{Key, KeyChange, KeyNews, KeySettings},
+    keys::{Key, KeyChange, KeySettings, KeyWatchEvents},
     live::LiveMessage,
 };
-use quorate_etcd::{Heard, KeyWatch, News, Range, RangeEnd, WatchEnd, WatchRange};
-use quorate_keys::Visible;
+use quorate_etcd::{KeyWatch, Range, RangeEnd, WatchBatch, WatchEnd, WatchRange, WatchedEvent};
+use quorate_keys::VisibleKeys;
 use std::time::Duration;
 use tokio::{
     sync::mpsc,
@@ -26,17 +26,17 @@ use tokio::{
 };
 
 /// How often a tab is told at most.
-const EVERY: Duration = Duration::from_millis(200);
+const MIN_MESSAGE_INTERVAL: Duration = Duration::from_millis(200);
 /// The most changes of a message.
-const MOST: usize = 200;
+const MAX_CHANGES_PER_MESSAGE: usize = 200;
 /// How much of a value is told, in bytes.
-const PREVIEW: usize = 512;
+const PREVIEW_BYTES: usize = 512;
 /// How soon a watch that broke is taken up again.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often it is asked whether the tab may still read, and what.
-const RECHECK: Duration = Duration::from_secs(10);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Messages that wait for a slow tab.
-const WAITING: usize = 4;
+const QUEUED_MESSAGES: usize = 4;
 
 impl Keys {
     /// Tells the tab of `stream` what happens below the permit's prefix from now on, in place of what it read along with
@@ -55,277 +55,283 @@ impl Keys {
         if self.store.cluster(&cluster).await?.is_none() {
             return Err(CoreError::not_found("cluster", &cluster));
         }
-        let (news, heard) = mpsc::channel(WAITING);
-        let follower = Follower {
+        let (sender, receiver) = mpsc::channel(QUEUED_MESSAGES);
+        let watcher = KeyWatcher {
             service: self.clone(),
             permit: permit.clone(),
-            batch: Batch::new(Key(prefix)),
+            batch: PendingMessage::new(Key(prefix)),
             cluster,
-            news,
-            place: Place::default(),
+            sender,
+            cursor: WatchCursor::default(),
         };
-        tokio::spawn(follower.run());
-        stream.read_along(heard);
+        tokio::spawn(watcher.run());
+        stream.attach_channel(receiver);
         Ok(())
     }
 }
 
-struct Follower {
+struct KeyWatcher {
     service: Keys,
     permit: Permit<act::ReadValues>,
     cluster: ClusterId,
-    news: mpsc::Sender<LiveMessage>,
-    place: Place,
-    batch: Batch,
+    sender: mpsc::Sender<LiveMessage>,
+    cursor: WatchCursor,
+    batch: PendingMessage,
 }
 
 /// Why a follower stops.
-enum End {
+enum StopReason {
     /// The tab is gone, or may not read any more.
-    Over,
+    Closed,
     /// The watch broke.
-    Broken(String),
+    Failed(String),
 }
 
-impl Follower {
+impl KeyWatcher {
     async fn run(mut self) {
         loop {
-            let why = match self.listen().await {
-                End::Over => return,
-                End::Broken(why) => why,
+            let reason = match self.forward_events().await {
+                StopReason::Closed => return,
+                StopReason::Failed(reason) => reason,
             };
-            self.batch.problem(why);
-            if self.tell().await.is_err() {
+            self.batch.set_problem(reason);
+            if self.publish().await.is_err() {
                 return;
             }
             tokio::select! {
-                () = self.news.closed() => return,
-                () = sleep(AGAIN) => {}
+                () = self.sender.closed() => return,
+                () = sleep(RETRY_DELAY) => {}
             }
         }
     }
 
     /// Begins the watch where the last one ended and tells what it says, until it breaks.
-    async fn listen(&mut self) -> End {
-        let mut sight = match self.sight().await {
-            Ok(sight) => sight,
-            Err(end) => return end,
+    async fn forward_events(&mut self) -> StopReason {
+        let mut access = match self.check_access().await {
+            Ok(access) => access,
+            Err(stop) => return stop,
         };
-        let mut watch = match self.begin().await {
+        let mut watch = match self.start_watch().await {
             Ok(watch) => watch,
-            Err(end) => return end,
+            Err(stop) => return stop,
         };
-        self.batch.problem(String::new());
+        self.batch.set_problem(String::new());
         loop {
-            if Instant::now() >= sight.until {
-                sight = match self.sight().await {
-                    Ok(sight) => sight,
-                    Err(end) => return end,
+            if Instant::now() >= access.valid_until {
+                access = match self.check_access().await {
+                    Ok(access) => access,
+                    Err(stop) => return stop,
                 };
             }
-            let (due, recheck) = (self.batch.due, sight.until);
+            let (due, recheck) = (self.batch.due, access.valid_until);
             tokio::select! {
-                () = self.news.closed() => return End::Over,
-                () = sleep_until(due), if self.batch.has_something() => {
-                    if self.tell().await.is_err() {
-                        return End::Over;
+                () = self.sender.closed() => return StopReason::Closed,
+                () = sleep_until(due), if self.batch.has_content() => {
+                    if self.publish().await.is_err() {
+                        return StopReason::Closed;
                     }
                 }
                 () = sleep_until(recheck) => {}
-                news = watch.next() => match news {
-                    Ok(news) => {
-                        let fresh = self.place.take(news);
-                        self.batch.add(fresh, &sight, self.place.told());
+                response = watch.next() => match response {
+                    Ok(response) => {
+                        let new_events = self.cursor.advance(response);
+                        self.batch.add(new_events, &access, self.cursor.last_revision());
                     }
-                    Err(end) => return self.ended(end),
+                    Err(stop) => return self.handle_watch_end(stop),
                 }
             }
         }
     }
 
-    async fn begin(&mut self) -> Result<KeyWatch, End> {
-        let broken = |error: CoreError| End::Broken(Problem::from(error).title);
+    async fn start_watch(&mut self) -> Result<KeyWatch, StopReason> {
+        let watch_failed = |error: CoreError| StopReason::Failed(Problem::from(error).title);
         let from = self.batch.prefix.0.clone();
-        if self.place.next == 0 {
+        if self.cursor.next_revision == 0 {
             // Only with a first revision known is there none that a break could hide.
-            let one = Range::of(if from.is_empty() { vec![0] } else { from.clone() });
-            let now = self.service.read_range(&self.cluster, &Range { keys_only: true, ..one }).await;
-            let now = now.map_err(|unread| broken(unread.into()))?.revision;
-            self.place.next = now + 1;
-            self.batch.reached(now);
+            let single_key = Range::single(if from.is_empty() { vec![0] } else { from.clone() });
+            let current = self.service.read_range(&self.cluster, &Range { keys_only: true, ..single_key }).await;
+            let current = current.map_err(|error| watch_failed(error.into()))?.revision;
+            self.cursor.next_revision = current + 1;
+            self.batch.advance_to(current);
         }
-        let client = self.service.key_client(&self.cluster).await.map_err(broken)?;
+        let client = self.service.key_client(&self.cluster).await.map_err(watch_failed)?;
         let end = RangeEnd::of_prefix(&from);
-        let range = WatchRange { from, end, start: self.place.next, before: true };
-        match client.member().watch(&range, ANSWER).await {
+        let range = WatchRange { from, end, start: self.cursor.next_revision, with_previous: true };
+        match client.member().watch(&range, REQUEST_TIMEOUT).await {
             Ok(watch) => {
-                self.place.taken_up();
+                self.cursor.mark_resumed();
                 Ok(watch)
             }
             Err(end) => {
-                if matches!(&end, WatchEnd::Broken(error) if error.is_silence()) {
-                    client.silent();
+                if matches!(&end, WatchEnd::Broken(error) if error.is_unresponsive()) {
+                    client.mark_unreachable();
                 }
-                Err(self.ended(end))
+                Err(self.handle_watch_end(end))
             }
         }
     }
 
-    fn ended(&mut self, end: WatchEnd) -> End {
+    fn handle_watch_end(&mut self, end: WatchEnd) -> StopReason {
         match end {
-            WatchEnd::Compacted(at) => {
-                let told = self.place.told();
-                self.batch.missed(format!(
-                    "etcd was compacted: changes after revision {told} up to {at} are no longer available."
+            WatchEnd::Compacted(compact_revision) => {
+                let delivered = self.cursor.last_revision();
+                self.batch.add_missed(format!(
+                    "etcd was compacted: changes after revision {delivered} up to {compact_revision} are no longer available."
                 ));
-                self.place = Place { next: at.max(self.place.next) + 1, ..Place::default() };
-                End::Broken(String::new())
+                self.cursor = WatchCursor {
+                    next_revision: compact_revision.max(self.cursor.next_revision) + 1,
+                    ..WatchCursor::default()
+                };
+                StopReason::Failed(String::new())
             }
-            WatchEnd::Broken(error) => End::Broken(Problem::from(CoreError::from(Unread::Etcd(error))).title),
+            WatchEnd::Broken(error) => {
+                StopReason::Failed(Problem::from(CoreError::from(KeyReadError::Etcd(error))).title)
+            }
         }
     }
 
     /// Asks again what the tab may read.
-    async fn sight(&self) -> Result<Sight, End> {
+    async fn check_access(&self) -> Result<WatchAccess, StopReason> {
         let actor = self.permit.actor();
         if self.service.auth.permit::<act::ReadValues>(actor, self.permit.scope().clone()).await.is_err() {
-            return Err(End::Over);
+            return Err(StopReason::Closed);
         }
-        let broken = |error: CoreError| End::Broken(Problem::from(error).title);
-        let visible = self.service.visible(actor, &self.cluster, Action::ReadValues).await.map_err(broken)?;
-        let settings = self.service.key_settings_of(&self.cluster).await.map_err(broken)?;
-        Ok(Sight { visible, settings, until: Instant::now() + RECHECK })
+        let watch_failed = |error: CoreError| StopReason::Failed(Problem::from(error).title);
+        let visible =
+            self.service.permitted_keys(actor, &self.cluster, Action::ReadValues).await.map_err(watch_failed)?;
+        let settings = self.service.key_settings_of(&self.cluster).await.map_err(watch_failed)?;
+        Ok(WatchAccess { visible, settings, valid_until: Instant::now() + RECHECK_INTERVAL })
     }
 
-    async fn tell(&mut self) -> Result<(), mpsc::error::SendError<LiveMessage>> {
-        match self.batch.empty() {
-            Some(news) => self.news.send(LiveMessage::Keys { cluster: self.cluster.clone(), news }).await,
+    async fn publish(&mut self) -> Result<(), mpsc::error::SendError<LiveMessage>> {
+        match self.batch.take() {
+            Some(message) => self.sender.send(LiveMessage::Keys { cluster: self.cluster.clone(), news: message }).await,
             None => Ok(()),
         }
     }
 }
 
 /// What a tab may see of the keys.
-struct Sight {
-    visible: Visible,
+struct WatchAccess {
+    visible: VisibleKeys,
     settings: KeySettings,
-    until: Instant,
+    valid_until: Instant,
 }
 
 /// How far a watch has come.
 #[derive(Default)]
-struct Place {
+struct WatchCursor {
     /// Where it is taken up again; 0 before it has begun.
-    next: i64,
+    next_revision: i64,
     /// How many changes of that revision were heard of already: answers come in parts, and always in the same order. One
     /// deletion of a range can be a million of them.
-    heard: usize,
+    received: usize,
     /// How many of those the watch that goes on there has told again.
-    again: usize,
+    replayed: usize,
 }
 
-impl Place {
+impl WatchCursor {
     /// A new watch begins there.
-    fn taken_up(&mut self) {
-        self.again = 0;
+    fn mark_resumed(&mut self) {
+        self.replayed = 0;
     }
 
     /// The changes that were not heard of before.
-    fn take(&mut self, news: News) -> Vec<Heard> {
-        let mut fresh = Vec::with_capacity(news.heard.len());
-        let (told_all, up_to) = (news.heard.is_empty(), news.revision);
-        for heard in news.heard {
-            let revision = heard.pair.mod_revision;
-            if revision > self.next {
-                (self.next, self.heard, self.again) = (revision, 0, 0);
+    fn advance(&mut self, response: WatchBatch) -> Vec<WatchedEvent> {
+        let mut new_events = Vec::with_capacity(response.events.len());
+        let (is_progress_notification, up_to) = (response.events.is_empty(), response.revision);
+        for event in response.events {
+            let revision = event.pair.mod_revision;
+            if revision > self.next_revision {
+                (self.next_revision, self.received, self.replayed) = (revision, 0, 0);
             }
-            if revision < self.next {
+            if revision < self.next_revision {
                 continue;
             }
-            self.again += 1;
-            if self.again > self.heard {
-                self.heard = self.again;
-                fresh.push(heard);
+            self.replayed += 1;
+            if self.replayed > self.received {
+                self.received = self.replayed;
+                new_events.push(event);
             }
         }
-        if told_all && up_to >= self.next {
-            (self.next, self.heard, self.again) = (up_to + 1, 0, 0);
+        if is_progress_notification && up_to >= self.next_revision {
+            (self.next_revision, self.received, self.replayed) = (up_to + 1, 0, 0);
         }
-        fresh
+        new_events
     }
 
     /// The revision up to which all is told.
-    fn told(&self) -> i64 {
-        if self.heard == 0 { self.next - 1 } else { self.next }
+    fn last_revision(&self) -> i64 {
+        if self.received == 0 { self.next_revision - 1 } else { self.next_revision }
     }
 }
 
 /// What is told next.
-struct Batch {
+struct PendingMessage {
     prefix: Key,
     changes: Vec<KeyChange>,
-    left_out: u64,
+    omitted: u64,
     missed: String,
     problem: String,
     revision: i64,
     /// Something besides changes is to be told.
-    changed: bool,
+    status_changed: bool,
     /// Not before this.
     due: Instant,
 }
 
-impl Batch {
+impl PendingMessage {
     fn new(prefix: Key) -> Self {
         let (changes, missed, problem) = (Vec::new(), String::new(), String::new());
-        Self { prefix, changes, left_out: 0, missed, problem, revision: 0, changed: true, due: Instant::now() }
+        Self { prefix, changes, omitted: 0, missed, problem, revision: 0, status_changed: true, due: Instant::now() }
     }
 
-    fn has_something(&self) -> bool {
-        self.changed || self.left_out > 0 || !self.changes.is_empty()
+    fn has_content(&self) -> bool {
+        self.status_changed || self.omitted > 0 || !self.changes.is_empty()
     }
 
-    fn add(&mut self, heard: Vec<Heard>, sight: &Sight, revision: i64) {
-        for one in heard.into_iter().filter(|one| sight.visible.shows(&one.pair.key)) {
-            if self.changes.len() == MOST {
-                self.left_out += 1;
+    fn add(&mut self, events: Vec<WatchedEvent>, access: &WatchAccess, revision: i64) {
+        for event in events.into_iter().filter(|event| access.visible.contains(&event.pair.key)) {
+            if self.changes.len() == MAX_CHANGES_PER_MESSAGE {
+                self.omitted += 1;
                 continue;
             }
-            let masked = sight.settings.masks(&one.pair.key);
-            self.changes.push(change(&one.pair, one.deleted, one.before.as_ref(), masked, PREVIEW));
+            let masked = access.settings.masks(&event.pair.key);
+            self.changes.push(key_change(&event.pair, event.deleted, event.previous.as_ref(), masked, PREVIEW_BYTES));
         }
-        self.reached(revision);
+        self.advance_to(revision);
     }
 
-    fn reached(&mut self, revision: i64) {
+    fn advance_to(&mut self, revision: i64) {
         self.revision = self.revision.max(revision);
     }
 
-    fn missed(&mut self, words: String) {
-        self.missed = [std::mem::take(&mut self.missed), words].join(" ").trim().to_owned();
-        self.changed = true;
+    fn add_missed(&mut self, message: String) {
+        self.missed = [std::mem::take(&mut self.missed), message].join(" ").trim().to_owned();
+        self.status_changed = true;
     }
 
-    fn problem(&mut self, words: String) {
-        self.changed |= self.problem != words;
-        self.problem = words;
+    fn set_problem(&mut self, message: String) {
+        self.status_changed |= self.problem != message;
+        self.problem = message;
     }
 
     /// The message; none when there is nothing to tell.
-    fn empty(&mut self) -> Option<KeyNews> {
-        if !self.has_something() {
+    fn take(&mut self) -> Option<KeyWatchEvents> {
+        if !self.has_content() {
             return None;
         }
-        match std::mem::take(&mut self.left_out) {
+        match std::mem::take(&mut self.omitted) {
             0 => {}
-            1 => self.missed("1 more change occurred at the same time and is not shown.".to_owned()),
-            n => self.missed(format!("{n} more changes occurred at the same time and are not shown.")),
+            1 => self.add_missed("1 more change occurred at the same time and is not shown.".to_owned()),
+            n => self.add_missed(format!("{n} more changes occurred at the same time and are not shown.")),
         }
-        self.changed = false;
-        self.due = Instant::now() + EVERY;
-        Some(KeyNews {
+        self.status_changed = false;
+        self.due = Instant::now() + MIN_MESSAGE_INTERVAL;
+        Some(KeyWatchEvents {
             prefix: self.prefix.clone(),
             changes: std::mem::take(&mut self.changes),
-            revision: super::edit::read::wide(self.revision),
+            revision: super::edit::read::to_api_revision(self.revision),
             missed: std::mem::take(&mut self.missed),
             problem: self.problem.clone(),
         })
@@ -337,55 +343,59 @@ mod tests {
     use super::*;
     use quorate_etcd::Pair;
 
-    fn heard(key: &str, mod_revision: i64) -> Heard {
+    fn event(key: &str, mod_revision: i64) -> WatchedEvent {
         let pair = Pair { key: key.as_bytes().to_vec(), value: b"v".to_vec(), mod_revision, ..Pair::default() };
-        Heard { pair, deleted: false, before: None }
+        WatchedEvent { pair, deleted: false, previous: None }
     }
 
-    fn news(of: &[(&str, i64)]) -> News {
-        let heard: Vec<Heard> = of.iter().map(|(key, revision)| heard(key, *revision)).collect();
-        News { revision: heard.last().map_or(0, |one| one.pair.mod_revision), heard }
+    fn response(changes: &[(&str, i64)]) -> WatchBatch {
+        let events: Vec<WatchedEvent> = changes.iter().map(|(key, revision)| event(key, *revision)).collect();
+        WatchBatch { revision: events.last().map_or(0, |event| event.pair.mod_revision), events }
     }
 
-    fn sight() -> Sight {
+    fn access() -> WatchAccess {
         let settings = KeySettings { masked: vec![Key::raw("/s/")], ..KeySettings::default() };
-        Sight { visible: Visible::all(), settings, until: Instant::now() }
+        WatchAccess { visible: VisibleKeys::all(), settings, valid_until: Instant::now() }
     }
 
     #[test]
-    fn a_watch_that_is_taken_up_again_tells_nothing_twice_and_leaves_nothing_out() {
-        let mut place = Place { next: 5, ..Place::default() };
-        assert_eq!(place.take(news(&[("a", 5), ("b", 6)])).len(), 2);
-        assert_eq!((place.next, place.told()), (6, 6));
+    fn resumed_watch_has_no_duplicates_or_gaps() {
+        let mut cursor = WatchCursor { next_revision: 5, ..WatchCursor::default() };
+        assert_eq!(cursor.advance(response(&[("a", 5), ("b", 6)])).len(), 2);
+        assert_eq!((cursor.next_revision, cursor.last_revision()), (6, 6));
         // The rest of a revision comes in another part, and all of it again when a watch is taken up there.
-        assert_eq!(place.take(news(&[("b2", 6)])), [heard("b2", 6)]);
-        place.taken_up();
-        let again = place.take(news(&[("b", 6), ("b2", 6), ("c", 6), ("a", 7)]));
-        assert_eq!(again, [heard("c", 6), heard("a", 7)]);
-        place.taken_up();
-        assert_eq!(place.take(news(&[("a", 7)])), []);
-        place.take(News { revision: 9, heard: Vec::new() });
-        assert_eq!((place.next, place.told()), (10, 9), "all of it was told");
+        assert_eq!(cursor.advance(response(&[("b2", 6)])), [event("b2", 6)]);
+        cursor.mark_resumed();
+        let new_events = cursor.advance(response(&[("b", 6), ("b2", 6), ("c", 6), ("a", 7)]));
+        assert_eq!(new_events, [event("c", 6), event("a", 7)]);
+        cursor.mark_resumed();
+        assert_eq!(cursor.advance(response(&[("a", 7)])), []);
+        cursor.advance(WatchBatch { revision: 9, events: Vec::new() });
+        assert_eq!((cursor.next_revision, cursor.last_revision()), (10, 9), "all of it was told");
     }
 
     #[tokio::test]
-    async fn what_does_not_fit_into_a_message_is_counted() {
-        let mut batch = Batch::new(Key::default());
-        assert!(batch.empty().is_some(), "that it listens is told first");
-        assert!(batch.empty().is_none());
-        batch.add((0..i64::try_from(MOST).expect("few") + 3).map(|n| heard("a", n)).collect(), &sight(), 202);
-        let told = batch.empty().expect("news");
-        assert_eq!((told.changes.len(), told.revision.0), (MOST, 202));
-        assert!(told.missed.starts_with("3 more changes"), "{}", told.missed);
-        assert!(batch.empty().is_none());
+    async fn counts_changes_that_do_not_fit_in_a_message() {
+        let mut batch = PendingMessage::new(Key::default());
+        assert!(batch.take().is_some(), "that it listens is told first");
+        assert!(batch.take().is_none());
+        batch.add(
+            (0..i64::try_from(MAX_CHANGES_PER_MESSAGE).expect("few") + 3).map(|n| event("a", n)).collect(),
+            &access(),
+            202,
+        );
+        let message = batch.take().expect("news");
+        assert_eq!((message.changes.len(), message.revision.0), (MAX_CHANGES_PER_MESSAGE, 202));
+        assert!(message.missed.starts_with("3 more changes"), "{}", message.missed);
+        assert!(batch.take().is_none());
     }
 
     #[tokio::test]
-    async fn a_masked_value_is_not_told() {
-        let mut batch = Batch::new(Key::default());
-        batch.add(vec![heard("/s/a", 5), heard("/t/a", 6)], &sight(), 6);
-        let told = batch.empty().expect("news").changes;
-        assert_eq!((told[0].text.as_str(), told[0].meta.size.map(|s| s.0)), ("", Some(1)));
-        assert_eq!(told[1].text, "v");
+    async fn masked_value_is_not_sent() {
+        let mut batch = PendingMessage::new(Key::default());
+        batch.add(vec![event("/s/a", 5), event("/t/a", 6)], &access(), 6);
+        let changes = batch.take().expect("news").changes;
+        assert_eq!((changes[0].text.as_str(), changes[0].meta.size.map(|s| s.0)), ("", Some(1)));
+        assert_eq!(changes[1].text, "v");
     }
 }

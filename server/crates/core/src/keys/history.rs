@@ -3,8 +3,8 @@
 //! before it was made, or after it went, only a watch can tell, and that is given a few seconds, or a minute if somebody asks for it.
 
 use super::edit::{
-    about,
-    read::{ANSWER, Unread, meta_of, narrow, wide},
+    permitted_key,
+    read::{KeyReadError, REQUEST_TIMEOUT, meta_of, to_api_revision, to_etcd_revision},
 };
 use crate::{
     error::CoreError,
@@ -13,64 +13,64 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId,
+    json_u64::JsonU64,
     keys::{HistoryPage, HistoryQuery, Key, KeyChange, KeyMeta},
     version::Version,
-    wide::Wide,
 };
-use quorate_etcd::{EtcdError, Heard, MemberClient, Pair, Range, RangeEnd, WatchEnd, WatchRange};
+use quorate_etcd::{EtcdError, MemberClient, Pair, Range, RangeEnd, WatchEnd, WatchRange, WatchedEvent};
 use quorate_keys::forms;
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::{Instant, interval, timeout_at};
 
 /// The most changes of a page.
-const MOST: u32 = 200;
+const MAX_PAGE_SIZE: u32 = 200;
 /// How much of a value is shown, in bytes.
-const PREVIEW: usize = 2048;
+const PREVIEW_BYTES: usize = 2048;
 /// How long etcd may look for what was before, if somebody is patient: it goes through all changes since the compaction. A request may take
 /// 90 s in all.
-const PATIENCE: Duration = Duration::from_secs(60);
+const LONG_WATCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often etcd is asked how far it has told; it answers only once it has told all, but for old releases.
-const ASKING: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What is shown of a key as it was once; whole values of a long history would be much memory.
 #[derive(Clone)]
-struct Side {
+struct KeyVersion {
     meta: KeyMeta,
     text: String,
 }
 
-impl Side {
+impl KeyVersion {
     /// At most `preview` bytes of the value, and none of a masked one.
-    fn of(pair: &Pair, masked: bool, preview: usize) -> Self {
+    fn new(pair: &Pair, masked: bool, preview: usize) -> Self {
         let text = if masked { String::new() } else { forms::preview(&pair.value, preview) };
         Self { meta: meta_of(pair), text }
     }
 }
 
 /// One change as it was found.
-struct Found {
+struct HistoryEntry {
     revision: i64,
     deleted: bool,
     /// After the change; of a deletion only the revision.
-    now: Side,
+    after: KeyVersion,
     /// What was there before, where the change itself says so.
-    before: Option<Side>,
+    before: Option<KeyVersion>,
 }
 
-impl Found {
+impl HistoryEntry {
     /// What the key was from a revision on.
-    fn there(pair: &Pair, masked: bool) -> Self {
-        Self::left(pair.mod_revision, Side::of(pair, masked, PREVIEW))
+    fn from_pair(pair: &Pair, masked: bool) -> Self {
+        Self::from_version(pair.mod_revision, KeyVersion::new(pair, masked, PREVIEW_BYTES))
     }
 
-    fn left(revision: i64, now: Side) -> Self {
-        Self { revision, deleted: false, now, before: None }
+    fn from_version(revision: i64, after: KeyVersion) -> Self {
+        Self { revision, deleted: false, after, before: None }
     }
 
-    fn heard(heard: &Heard, masked: bool) -> Self {
-        let side = |pair: &Pair| Side::of(pair, masked, PREVIEW);
-        let (revision, deleted) = (heard.pair.mod_revision, heard.deleted);
-        Self { revision, deleted, now: side(&heard.pair), before: heard.before.as_ref().map(side) }
+    fn from_event(event: &WatchedEvent, masked: bool) -> Self {
+        let version = |pair: &Pair| KeyVersion::new(pair, masked, PREVIEW_BYTES);
+        let (revision, deleted) = (event.pair.mod_revision, event.deleted);
+        Self { revision, deleted, after: version(&event.pair), before: event.previous.as_ref().map(version) }
     }
 }
 
@@ -84,39 +84,42 @@ impl Keys {
         permit: &Permit<act::ReadValues>,
         query: &HistoryQuery,
     ) -> Result<HistoryPage, CoreError> {
-        let (cluster, key) = about(permit, &query.key)?;
-        let most = query.limit.clamp(1, MOST) as usize;
-        let masked = self.masked(permit, cluster, key, query.reveal).await?;
-        let (now, current) = self.read_key(cluster, key.as_bytes(), 0).await?;
-        let compacted = self.compacted(cluster, key).await?;
-        let before = query.before.map_or(i64::MAX, narrow);
-        let within = if query.patient { PATIENCE } else { self.config.key_history_wait };
-        let mut found = Vec::new();
-        let mut bound = current.saturating_add(1).min(before);
-        if bound > current
-            && let Some(pair) = now
+        let (cluster, key) = permitted_key(permit, &query.key)?;
+        let limit = query.limit.clamp(1, MAX_PAGE_SIZE) as usize;
+        let masked = self.check_masked(permit, cluster, key, query.reveal).await?;
+        let (latest, current_revision) = self.read_key(cluster, key.as_bytes(), 0).await?;
+        let compacted = self.compact_revision(cluster, key).await?;
+        let before = query.before.map_or(i64::MAX, to_etcd_revision);
+        let watch_timeout = if query.long_timeout { LONG_WATCH_TIMEOUT } else { self.config.key_history_wait };
+        let mut entries = Vec::new();
+        let mut bound = current_revision.saturating_add(1).min(before);
+        if bound > current_revision
+            && let Some(pair) = latest
         {
             bound = pair.mod_revision;
-            found.push(Found::there(&pair, masked));
+            entries.push(HistoryEntry::from_pair(&pair, masked));
         }
-        let mut untold = None;
+        let mut incomplete_before = None;
         // One more than the page has says what the last one replaced, and whether there is more.
-        while found.len() <= most && bound > compacted.max(1) {
-            let made = found.last().is_some_and(|last| !last.deleted && last.now.meta.version == Wide(1));
-            let older = match made {
+        while entries.len() <= limit && bound > compacted.max(1) {
+            let is_creation = entries.last().is_some_and(|last| !last.deleted && last.after.meta.version == JsonU64(1));
+            let older = match is_creation {
                 true => Ok(None),
                 false => self.read_key(cluster, key.as_bytes(), bound - 1).await.map(|(pair, _)| pair),
             };
             match older {
                 Ok(Some(pair)) => {
                     bound = pair.mod_revision;
-                    found.push(Found::there(&pair, masked));
+                    entries.push(HistoryEntry::from_pair(&pair, masked));
                 }
                 Ok(None) => {
-                    let room = most + 1 - found.len();
-                    match self.earlier(cluster, key, (compacted, bound), (room, masked), within).await? {
-                        Some(earlier) => found.extend(earlier),
-                        None => untold = Some(wide(bound)),
+                    let remaining = limit + 1 - entries.len();
+                    match self
+                        .watch_earlier_changes(cluster, key, (compacted, bound), (remaining, masked), watch_timeout)
+                        .await?
+                    {
+                        Some(earlier) => entries.extend(earlier),
+                        None => incomplete_before = Some(to_api_revision(bound)),
                     }
                     break;
                 }
@@ -125,124 +128,137 @@ impl Keys {
                 Err(error) => return Err(error.into()),
             }
         }
-        let next = (found.len() > most).then(|| wide(found[most - 1].revision));
-        let changes = shown(key, &found, most);
-        Ok(HistoryPage { changes, next, untold, compacted: wide(compacted) })
+        let next = (entries.len() > limit).then(|| to_api_revision(entries[limit - 1].revision));
+        let changes = to_key_changes(key, &entries, limit);
+        Ok(HistoryPage { changes, next, timed_out_before: incomplete_before, compacted: to_api_revision(compacted) })
     }
 
     /// The revision that etcd was compacted at; 0 for never.
-    async fn compacted(&self, cluster: &ClusterId, key: &Key) -> Result<i64, CoreError> {
-        let first = Range { revision: 1, keys_only: true, ..Range::of(key.0.clone()) };
+    async fn compact_revision(&self, cluster: &ClusterId, key: &Key) -> Result<i64, CoreError> {
+        let first = Range { revision: 1, keys_only: true, ..Range::single(key.0.clone()) };
         match self.read_range(cluster, &first).await {
             Ok(_) => return Ok(0),
             Err(error) if error.is_compacted() => {}
             Err(error) => return Err(error.into()),
         }
         let client = self.key_client(cluster).await?;
-        let range = WatchRange { from: key.0.clone(), end: RangeEnd::Single, start: 1, before: false };
-        let asked = async {
-            client.member().watch(&range, ANSWER).await?.next().await?;
+        let range = WatchRange { from: key.0.clone(), end: RangeEnd::Single, start: 1, with_previous: false };
+        let probe = async {
+            client.member().watch(&range, REQUEST_TIMEOUT).await?.next().await?;
             Ok(())
         };
-        match timeout_at(Instant::now() + ANSWER, asked).await {
-            Ok(Err(WatchEnd::Compacted(at))) => Ok(at),
-            Ok(Err(WatchEnd::Broken(error))) => Err(Unread::Etcd(error).into()),
+        match timeout_at(Instant::now() + REQUEST_TIMEOUT, probe).await {
+            Ok(Err(WatchEnd::Compacted(revision))) => Ok(revision),
+            Ok(Err(WatchEnd::Broken(error))) => Err(KeyReadError::Etcd(error).into()),
             Ok(Ok(())) => Ok(0),
-            Err(_) => Err(Unread::Etcd(EtcdError::Deadline { deadline: ANSWER }).into()),
+            Err(_) => Err(KeyReadError::Etcd(EtcdError::Deadline { deadline: REQUEST_TIMEOUT }).into()),
         }
     }
 
     /// The newest `room` changes after the first and before the second revision, newest first; none when etcd does not tell `within` that
     /// time, or compacts meanwhile.
-    async fn earlier(
+    async fn watch_earlier_changes(
         &self,
         cluster: &ClusterId,
         key: &Key,
         (compacted, bound): (i64, i64),
-        (room, masked): (usize, bool),
-        within: Duration,
-    ) -> Result<Option<Vec<Found>>, CoreError> {
+        (limit, masked): (usize, bool),
+        watch_timeout: Duration,
+    ) -> Result<Option<Vec<HistoryEntry>>, CoreError> {
         let start = compacted + 1;
         if start >= bound {
             // Nothing lies in between, and of a watch that begins with what is yet to come etcd never says that all was told.
             return Ok(Some(Vec::new()));
         }
         let client = self.key_client(cluster).await?;
-        let in_order = tells_in_order(client.member()).await;
-        let range = WatchRange { from: key.0.clone(), end: RangeEnd::Single, start, before: true };
-        let mut heard: VecDeque<Found> = VecDeque::with_capacity(room.min(64));
-        let listening = async {
-            let mut watch = client.member().watch(&range, ANSWER).await?;
-            let mut ask = interval(ASKING);
+        let in_order = reports_progress_in_order(client.member()).await;
+        let range = WatchRange { from: key.0.clone(), end: RangeEnd::Single, start, with_previous: true };
+        let mut entries: VecDeque<HistoryEntry> = VecDeque::with_capacity(limit.min(64));
+        let collect = async {
+            let mut watch = client.member().watch(&range, REQUEST_TIMEOUT).await?;
+            let mut progress_ticker = interval(PROGRESS_INTERVAL);
             loop {
-                let news = tokio::select! {
-                    news = watch.next() => news?,
-                    _ = ask.tick() => {
-                        watch.ask_progress().await.map_err(WatchEnd::Broken)?;
+                let response = tokio::select! {
+                    response = watch.next() => response?,
+                    _ = progress_ticker.tick() => {
+                        watch.request_progress().await.map_err(WatchEnd::Broken)?;
                         continue;
                     }
                 };
-                let only_progress = news.heard.is_empty();
-                for one in news.heard.into_iter().filter(|one| one.pair.mod_revision < bound) {
-                    if heard.len() == room {
-                        heard.pop_front();
+                let only_progress = response.events.is_empty();
+                for event in response.events.into_iter().filter(|event| event.pair.mod_revision < bound) {
+                    if entries.len() == limit {
+                        entries.pop_front();
                     }
-                    heard.push_back(Found::heard(&one, masked));
+                    entries.push_back(HistoryEntry::from_event(&event, masked));
                 }
                 // etcd tells in order: whatever is as late as the bound, or says that all was told, is the end. An old one says so before
                 // it has told anything.
-                let too_soon = only_progress && !in_order && heard.is_empty();
-                if news.revision >= bound - 1 && !too_soon {
+                let too_soon = only_progress && !in_order && entries.is_empty();
+                if response.revision >= bound - 1 && !too_soon {
                     return Ok(());
                 }
             }
         };
-        let deadline = Instant::now() + within;
+        let deadline = Instant::now() + watch_timeout;
         // `timeout_at` polls the watch before the timer, so it also returns a result that arrived after the deadline.
-        let ended = timeout_at(deadline, listening).await.ok().filter(|_| Instant::now() < deadline);
-        match ended {
+        let result = timeout_at(deadline, collect).await.ok().filter(|_| Instant::now() < deadline);
+        match result {
             None | Some(Err(WatchEnd::Compacted(_))) => Ok(None),
-            Some(Err(WatchEnd::Broken(error))) => Err(Unread::Etcd(error).into()),
-            Some(Ok(())) => Ok(Some(told(heard, room))),
+            Some(Err(WatchEnd::Broken(error))) => Err(KeyReadError::Etcd(error).into()),
+            Some(Ok(())) => Ok(Some(newest_first(entries, limit))),
         }
     }
 }
 
 /// Whether a member says that it has told all only once it has; one that does not tell its release is taken for a new one.
-async fn tells_in_order(client: &MemberClient) -> bool {
-    let status = client.status(ANSWER).await.ok();
+async fn reports_progress_in_order(client: &MemberClient) -> bool {
+    let status = client.status(REQUEST_TIMEOUT).await.ok();
     let version = status.and_then(|reply| reply.status.version.parse::<Version>().ok());
-    version.is_none_or(Version::tells_progress_in_order)
+    version.is_none_or(Version::orders_watch_progress)
 }
 
 /// What a watch told, newest first; with what was there at the compaction already, if there is room.
-fn told(heard: VecDeque<Found>, room: usize) -> Vec<Found> {
-    let base = heard.front().filter(|_| heard.len() < room).and_then(|first| first.before.clone());
-    let base = base.map(|side| Found::left(narrow(side.meta.mod_revision), side));
-    heard.into_iter().rev().chain(base).collect()
+fn newest_first(entries: VecDeque<HistoryEntry>, limit: usize) -> Vec<HistoryEntry> {
+    let base = entries.front().filter(|_| entries.len() < limit).and_then(|first| first.before.clone());
+    let base = base.map(|version| HistoryEntry::from_version(to_etcd_revision(version.meta.mod_revision), version));
+    entries.into_iter().rev().chain(base).collect()
 }
 
 /// The first `most` as they are shown; what was before one is what the next one left.
-fn shown(key: &Key, found: &[Found], most: usize) -> Vec<KeyChange> {
-    let older = found.iter().skip(1).map(Some).chain([None]);
-    let changes = found.iter().zip(older).take(most).map(|(one, older)| {
-        let left = older.filter(|older| !older.deleted && one.now.meta.version != Wide(1)).map(|older| &older.now);
-        said(key.clone(), one.deleted, one.now.clone(), one.before.as_ref().or(left).cloned())
+fn to_key_changes(key: &Key, entries: &[HistoryEntry], limit: usize) -> Vec<KeyChange> {
+    let older = entries.iter().skip(1).map(Some).chain([None]);
+    let changes = entries.iter().zip(older).take(limit).map(|(entry, older)| {
+        let previous =
+            older.filter(|older| !older.deleted && entry.after.meta.version != JsonU64(1)).map(|older| &older.after);
+        change_from_versions(
+            key.clone(),
+            entry.deleted,
+            entry.after.clone(),
+            entry.before.as_ref().or(previous).cloned(),
+        )
     });
     changes.collect()
 }
 
 /// A change as it is shown; of each value at most `preview` bytes, and none of a masked key.
-pub(super) fn change(pair: &Pair, deleted: bool, before: Option<&Pair>, masked: bool, preview: usize) -> KeyChange {
-    let side = |pair: &Pair| Side::of(pair, masked, preview);
-    said(Key(pair.key.clone()), deleted, side(pair), before.map(side))
+pub(super) fn key_change(pair: &Pair, deleted: bool, before: Option<&Pair>, masked: bool, preview: usize) -> KeyChange {
+    let version = |pair: &Pair| KeyVersion::new(pair, masked, preview);
+    change_from_versions(Key(pair.key.clone()), deleted, version(pair), before.map(version))
 }
 
-fn said(key: Key, deleted: bool, now: Side, before: Option<Side>) -> KeyChange {
-    let revision = now.meta.mod_revision;
-    let gone = before.as_ref().filter(|_| deleted).map(|before| before.meta.clone());
-    let text = if deleted { String::new() } else { now.text };
-    KeyChange { key, revision, deleted, meta: gone.unwrap_or(now.meta), text, before: before.map(|side| side.text) }
+fn change_from_versions(key: Key, deleted: bool, after: KeyVersion, before: Option<KeyVersion>) -> KeyChange {
+    let revision = after.meta.mod_revision;
+    let deleted_meta = before.as_ref().filter(|_| deleted).map(|before| before.meta.clone());
+    let text = if deleted { String::new() } else { after.text };
+    KeyChange {
+        key,
+        revision,
+        deleted,
+        meta: deleted_meta.unwrap_or(after.meta),
+        text,
+        before: before.map(|version| version.text),
+    }
 }
 
 #[cfg(test)]
@@ -254,32 +270,33 @@ mod tests {
         Pair { key, value, create_revision: 1, mod_revision, version, lease: 0 }
     }
 
-    fn found(pair: Pair, deleted: bool) -> Found {
-        Found { deleted, ..Found::there(&pair, false) }
+    fn entry(pair: Pair, deleted: bool) -> HistoryEntry {
+        HistoryEntry { deleted, ..HistoryEntry::from_pair(&pair, false) }
     }
 
     #[test]
-    fn what_was_before_is_what_the_older_change_left() {
-        let all = [found(pair("c", 9, 1), false), found(pair("", 7, 0), true), found(pair("b", 5, 2), false)];
-        let shown = shown(&Key::raw("a"), &all, 2);
-        let said: Vec<_> = shown.iter().map(|c| (c.revision.0, c.deleted, c.meta.version.0)).collect();
-        assert_eq!(said, [(9, false, 1), (7, true, 2)], "a deletion tells of what went");
-        assert_eq!(shown[0].before, None, "a key that is made has nothing before it");
+    fn previous_value_comes_from_the_older_change() {
+        let entries = [entry(pair("c", 9, 1), false), entry(pair("", 7, 0), true), entry(pair("b", 5, 2), false)];
+        let changes = to_key_changes(&Key::raw("a"), &entries, 2);
+        let summary: Vec<_> = changes.iter().map(|c| (c.revision.0, c.deleted, c.meta.version.0)).collect();
+        assert_eq!(summary, [(9, false, 1), (7, true, 2)], "a deletion tells of what went");
+        assert_eq!(changes[0].before, None, "a key that is made has nothing before it");
     }
 
     #[test]
-    fn a_masked_key_shows_no_text_and_its_sizes() {
-        let change = change(&pair("hidden", 9, 2), false, Some(&pair("words", 5, 1)), true, PREVIEW);
+    fn masked_key_shows_sizes_but_no_text() {
+        let change = key_change(&pair("hidden", 9, 2), false, Some(&pair("words", 5, 1)), true, PREVIEW_BYTES);
         assert_eq!((change.text.as_str(), change.before.as_deref()), ("", Some("")));
         assert_eq!(change.meta.size.map(|size| size.0), Some(6));
     }
 
     #[test]
-    fn what_was_there_at_the_compaction_is_told_last() {
-        let one = |value, revision, before| Heard { pair: pair(value, revision, 2), deleted: false, before };
-        let heard = [one("b", 8, Some(pair("a", 3, 1))), one("c", 9, Some(pair("b", 8, 2)))];
-        let found = || heard.iter().map(|heard| Found::heard(heard, false)).collect();
-        let revisions = |room| told(found(), room).iter().map(|found| found.revision).collect::<Vec<_>>();
+    fn version_at_the_compaction_comes_last() {
+        let event =
+            |value, revision, before| WatchedEvent { pair: pair(value, revision, 2), deleted: false, previous: before };
+        let events = [event("b", 8, Some(pair("a", 3, 1))), event("c", 9, Some(pair("b", 8, 2)))];
+        let entries = || events.iter().map(|event| HistoryEntry::from_event(event, false)).collect();
+        let revisions = |limit| newest_first(entries(), limit).iter().map(|entry| entry.revision).collect::<Vec<_>>();
         assert_eq!((revisions(5), revisions(2)), (vec![9, 8, 3], vec![9, 8]));
     }
 }

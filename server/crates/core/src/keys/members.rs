@@ -2,7 +2,7 @@
 //! store; who is merely behind is asked again, at the revision of the one that was furthest, before it is said that they do
 //! not agree.
 
-use super::edit::{about, read::wide};
+use super::edit::{permitted_key, read::to_api_revision};
 use crate::{
     error::CoreError,
     keys::Keys,
@@ -12,8 +12,8 @@ use futures::future::join_all;
 use quorate_domain::{
     Scope,
     cluster::{ClusterRecord, MemberView},
-    keys::{EveryMember, Key, MemberReading},
-    wide::Wide,
+    json_u64::JsonU64,
+    keys::{Key, MemberReading, ReplicationCheck},
 };
 use quorate_etcd::{EtcdError, Range};
 use sha2::{Digest, Sha256};
@@ -21,51 +21,54 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// How long a member has, the way there included.
-const DEADLINE: Duration = Duration::from_secs(2);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often those that are behind are asked again, and how soon.
-const AGAIN: usize = 3;
-const PAUSE: Duration = Duration::from_millis(300);
+const MAX_RETRIES: usize = 3;
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 impl Keys {
     /// What every member, learners too, says of the permit's key, and whether they agree.
     ///
     /// # Errors
     /// `NotFound` for a cluster that is none; a member that does not answer is no error, it is named.
-    pub async fn every_member(&self, permit: &Permit<act::ReadValues>) -> Result<EveryMember, CoreError> {
-        let asked = match permit.scope() {
+    pub async fn read_key_on_all_members(
+        &self,
+        permit: &Permit<act::ReadValues>,
+    ) -> Result<ReplicationCheck, CoreError> {
+        let requested = match permit.scope() {
             Scope::Keys(_, key) => Key(key.clone()),
             _ => Key::default(),
         };
-        let (cluster, key) = about(permit, &asked)?;
+        let (cluster, key) = permitted_key(permit, &requested)?;
         let (view, record) = (self.clusters.view_of(cluster)?, self.clusters.record_of(cluster).await?);
         let at = self.clock.now();
         // With a salt that nobody learns, the digest of a masked value says whether members agree and not what it is.
         let masked = self.key_settings_of(cluster).await?.masks(key.as_bytes());
         let salt = if masked { [self.random(), self.random()].concat() } else { Vec::new() };
         let salt = salt.as_slice();
-        let ask = |member, revision| self.reading(&record, member, key, revision, salt);
-        let mut readings: Vec<MemberReading> = join_all(view.members.iter().map(|member| ask(member, 0))).await;
-        for _ in 0..AGAIN {
-            let furthest = furthest(&readings);
-            let behind = behind(&readings);
-            if behind.is_empty() {
+        let read = |member, revision| self.read_from_member(&record, member, key, revision, salt);
+        let mut readings: Vec<MemberReading> = join_all(view.members.iter().map(|member| read(member, 0))).await;
+        for _ in 0..MAX_RETRIES {
+            let max_revision = highest_revision(&readings);
+            let lagging = lagging_members(&readings);
+            if lagging.is_empty() {
                 break;
             }
-            sleep(PAUSE).await;
-            let again = join_all(behind.iter().map(|&i| ask(&view.members[i], furthest))).await;
-            for (i, reading) in behind.into_iter().zip(again) {
+            sleep(RETRY_DELAY).await;
+            let retries = join_all(lagging.iter().map(|&i| read(&view.members[i], max_revision))).await;
+            for (i, reading) in lagging.into_iter().zip(retries) {
                 // Who does not have this revision yet says nothing new.
                 if reading.problem.is_empty() {
                     readings[i] = reading;
                 }
             }
         }
-        let (agree, words) = verdict(&readings);
-        Ok(EveryMember { members: readings, agree, words, at })
+        let (agree, message) = verdict(&readings);
+        Ok(ReplicationCheck { members: readings, agree, summary: message, at })
     }
 
     /// What one member says of `key`, as it knows it, at a revision (0 for its own).
-    async fn reading(
+    async fn read_from_member(
         &self,
         record: &ClusterRecord,
         member: &MemberView,
@@ -73,35 +76,35 @@ impl Keys {
         revision: i64,
         salt: &[u8],
     ) -> MemberReading {
-        let range = Range { revision, serializable: true, ..Range::of(key.0.clone()) };
-        let answer = timeout(DEADLINE, async {
-            let client = self.key_line(record, member).await?;
-            client.member().range(&range, DEADLINE).await.map_err(|error| {
-                if error.is_silence() {
-                    client.silent();
+        let range = Range { revision, serializable: true, ..Range::single(key.0.clone()) };
+        let result = timeout(MEMBER_TIMEOUT, async {
+            let client = self.member_key_client(record, member).await?;
+            client.member().range(&range, MEMBER_TIMEOUT).await.map_err(|error| {
+                if error.is_unresponsive() {
+                    client.mark_unreachable();
                 }
-                words_of(&error)
+                error_message(&error)
             })
         });
-        let answer = answer.await.unwrap_or_else(|_| Err(EtcdError::Deadline { deadline: DEADLINE }.to_string()));
+        let result = result.await.unwrap_or_else(|_| Err(EtcdError::Deadline { deadline: MEMBER_TIMEOUT }.to_string()));
         let mut reading = MemberReading {
             member: member.id,
             name: member.name.clone(),
-            revision: Wide(0),
+            revision: JsonU64(0),
             mod_revision: None,
             size: None,
             digest: String::new(),
             problem: String::new(),
         };
-        match answer {
+        match result {
             Err(problem) => reading.problem = problem,
             Ok(reply) => {
                 // An answer for an earlier revision says nothing of a later one.
-                let shown = if revision > 0 { revision } else { reply.revision };
-                reading.revision = wide(shown);
+                let read_revision = if revision > 0 { revision } else { reply.revision };
+                reading.revision = to_api_revision(read_revision);
                 if let Some(pair) = reply.pairs.first() {
-                    reading.mod_revision = Some(wide(pair.mod_revision));
-                    reading.size = Some(Wide(pair.value.len() as u64));
+                    reading.mod_revision = Some(to_api_revision(pair.mod_revision));
+                    reading.size = Some(JsonU64(pair.value.len() as u64));
                     reading.digest = digest(salt, &pair.value);
                 }
             }
@@ -115,74 +118,76 @@ fn digest(salt: &[u8], value: &[u8]) -> String {
     hex::encode(&Sha256::new().chain_update(salt).chain_update(value).finalize()[..8])
 }
 
-fn words_of(error: &EtcdError) -> String {
-    match error.is_ahead() {
+fn error_message(error: &EtcdError) -> String {
+    match error.is_future_revision() {
         true => "the member is lagging".to_owned(),
         false => error.to_string(),
     }
 }
 
 /// What a reading says of the key.
-fn said(reading: &MemberReading) -> (Option<Wide>, &str) {
+fn key_state(reading: &MemberReading) -> (Option<JsonU64>, &str) {
     (reading.mod_revision, reading.digest.as_str())
 }
 
-fn answered(readings: &[MemberReading]) -> impl Iterator<Item = (usize, &MemberReading)> {
+fn successful_readings(readings: &[MemberReading]) -> impl Iterator<Item = (usize, &MemberReading)> {
     readings.iter().enumerate().filter(|(_, reading)| reading.problem.is_empty())
 }
 
 /// The revision of the member that was furthest.
-fn furthest(readings: &[MemberReading]) -> i64 {
-    let furthest = answered(readings).map(|(_, reading)| reading.revision.0).max().unwrap_or_default();
-    i64::try_from(furthest).unwrap_or(i64::MAX)
+fn highest_revision(readings: &[MemberReading]) -> i64 {
+    let max_revision = successful_readings(readings).map(|(_, reading)| reading.revision.0).max().unwrap_or_default();
+    i64::try_from(max_revision).unwrap_or(i64::MAX)
 }
 
 /// Who may say something else only because it has not come as far as the furthest one; nobody while all say the same.
-fn behind(readings: &[MemberReading]) -> Vec<usize> {
-    let furthest = furthest(readings);
-    let first = answered(readings).next().map(|(_, reading)| said(reading));
-    if answered(readings).all(|(_, reading)| Some(said(reading)) == first) {
+fn lagging_members(readings: &[MemberReading]) -> Vec<usize> {
+    let max_revision = highest_revision(readings);
+    let first = successful_readings(readings).next().map(|(_, reading)| key_state(reading));
+    if successful_readings(readings).all(|(_, reading)| Some(key_state(reading)) == first) {
         return Vec::new();
     }
-    let short = |reading: &MemberReading| i64::try_from(reading.revision.0).is_ok_and(|revision| revision < furthest);
-    answered(readings).filter(|(_, reading)| short(reading)).map(|(i, _)| i).collect()
+    let is_lagging =
+        |reading: &MemberReading| i64::try_from(reading.revision.0).is_ok_and(|revision| revision < max_revision);
+    successful_readings(readings).filter(|(_, reading)| is_lagging(reading)).map(|(i, _)| i).collect()
 }
 
 /// Whether all that answered say the same, and that in words.
 fn verdict(readings: &[MemberReading]) -> (Option<bool>, String) {
-    let names = |of: Vec<&MemberReading>| of.iter().map(|m| m.name.as_str()).collect::<Vec<_>>().join(", ");
-    let silent: Vec<&MemberReading> = readings.iter().filter(|reading| !reading.problem.is_empty()).collect();
-    let silent = if silent.is_empty() { String::new() } else { format!(" No response from {}.", names(silent)) };
-    let heard: Vec<&MemberReading> = answered(readings).map(|(_, reading)| reading).collect();
-    let Some(first) = heard.first().filter(|_| heard.len() > 1) else {
-        return (None, format!("Cannot compare: fewer than two members responded.{silent}"));
+    let names = |members: Vec<&MemberReading>| members.iter().map(|m| m.name.as_str()).collect::<Vec<_>>().join(", ");
+    let unreachable: Vec<&MemberReading> = readings.iter().filter(|reading| !reading.problem.is_empty()).collect();
+    let unreachable =
+        if unreachable.is_empty() { String::new() } else { format!(" No response from {}.", names(unreachable)) };
+    let responses: Vec<&MemberReading> = successful_readings(readings).map(|(_, reading)| reading).collect();
+    let Some(first) = responses.first().filter(|_| responses.len() > 1) else {
+        return (None, format!("Cannot compare: fewer than two members responded.{unreachable}"));
     };
     let mut groups: Vec<Vec<&MemberReading>> = Vec::new();
-    for reading in &heard {
-        match groups.iter_mut().find(|group| said(group[0]) == said(reading)) {
+    for reading in &responses {
+        match groups.iter_mut().find(|group| key_state(group[0]) == key_state(reading)) {
             Some(group) => group.push(reading),
             None => groups.push(vec![reading]),
         }
     }
     if groups.len() == 1 {
-        let what = match first.mod_revision {
+        let agreement = match first.mod_revision {
             Some(revision) => format!("have the same value, written at revision {}", revision.0),
             None => "report that the key does not exist".to_owned(),
         };
-        return (Some(true), format!("All {} members that responded {what}.{silent}", heard.len()));
+        return (Some(true), format!("All {} members that responded {agreement}.{unreachable}", responses.len()));
     }
-    let told = |group: Vec<&MemberReading>| match group[0].mod_revision {
+    let describe = |group: Vec<&MemberReading>| match group[0].mod_revision {
         Some(revision) => format!("revision {} on {}", revision.0, names(group)),
         None => format!("no such key on {}", names(group)),
     };
-    let groups: Vec<String> = groups.into_iter().map(told).collect();
-    let late = behind(readings).into_iter().map(|i| &readings[i]).collect::<Vec<_>>();
-    let late = if late.is_empty() {
+    let groups: Vec<String> = groups.into_iter().map(describe).collect();
+    let lagging = lagging_members(readings).into_iter().map(|i| &readings[i]).collect::<Vec<_>>();
+    let lagging = if lagging.is_empty() {
         String::new()
     } else {
-        format!(" {} still lagged after {} attempts.", names(late), AGAIN + 1)
+        format!(" {} still lagged after {} attempts.", names(lagging), MAX_RETRIES + 1)
     };
-    (Some(false), format!("The members do not agree: {}.{late}{silent}", groups.join("; ")))
+    (Some(false), format!("The members do not agree: {}.{lagging}{unreachable}", groups.join("; ")))
 }
 
 #[cfg(test)]
@@ -190,55 +195,62 @@ mod tests {
     use super::*;
     use quorate_domain::MemberId;
 
-    fn reading(name: &str, revision: u64, at: Option<u64>, digest: &str) -> MemberReading {
+    fn reading(name: &str, revision: u64, mod_revision: Option<u64>, digest: &str) -> MemberReading {
         MemberReading {
             member: MemberId(1),
             name: name.into(),
-            revision: Wide(revision),
-            mod_revision: at.map(Wide),
-            size: at.map(Wide),
+            revision: JsonU64(revision),
+            mod_revision: mod_revision.map(JsonU64),
+            size: mod_revision.map(JsonU64),
             digest: digest.into(),
             problem: String::new(),
         }
     }
 
-    fn silent(name: &str) -> MemberReading {
+    fn unreachable(name: &str) -> MemberReading {
         MemberReading { problem: "connection refused".into(), ..reading(name, 0, None, "") }
     }
 
     #[test]
-    fn members_that_say_the_same_agree_whatever_their_revisions() {
-        let all = [reading("a", 9, Some(4), "x"), reading("b", 7, Some(4), "x"), silent("c")];
-        assert!(behind(&all).is_empty());
-        let (agree, words) = verdict(&all);
+    fn members_with_the_same_value_agree_at_different_revisions() {
+        let readings = [reading("a", 9, Some(4), "x"), reading("b", 7, Some(4), "x"), unreachable("c")];
+        assert!(lagging_members(&readings).is_empty());
+        let (agree, message) = verdict(&readings);
         assert_eq!(agree, Some(true));
         assert_eq!(
-            words,
+            message,
             "All 2 members that responded have the same value, written at revision 4. No response from c."
         );
     }
 
     #[test]
-    fn whoever_is_behind_is_asked_again_and_nobody_else() {
-        let all =
-            [reading("a", 9, Some(8), "y"), reading("b", 7, Some(4), "x"), reading("c", 9, Some(8), "y"), silent("d")];
-        assert_eq!((behind(&all), furthest(&all)), (vec![1], 9));
-        let (agree, words) = verdict(&all);
+    fn only_lagging_members_are_retried() {
+        let readings = [
+            reading("a", 9, Some(8), "y"),
+            reading("b", 7, Some(4), "x"),
+            reading("c", 9, Some(8), "y"),
+            unreachable("d"),
+        ];
+        assert_eq!((lagging_members(&readings), highest_revision(&readings)), (vec![1], 9));
+        let (agree, message) = verdict(&readings);
         assert_eq!(agree, Some(false));
-        assert!(words.contains("revision 8 on a, c; revision 4 on b") && words.contains("b still lagged"), "{words}");
+        assert!(
+            message.contains("revision 8 on a, c; revision 4 on b") && message.contains("b still lagged"),
+            "{message}"
+        );
     }
 
     #[test]
-    fn the_same_revision_with_other_bytes_is_told_and_not_asked_again() {
-        let all = [reading("a", 9, Some(4), "x"), reading("b", 9, Some(4), "y"), reading("c", 9, None, "")];
-        assert!(behind(&all).is_empty());
-        let (agree, words) = verdict(&all);
-        assert!(agree == Some(false) && words.contains("no such key on c"), "{words}");
+    fn different_values_at_one_revision_are_reported_without_retry() {
+        let readings = [reading("a", 9, Some(4), "x"), reading("b", 9, Some(4), "y"), reading("c", 9, None, "")];
+        assert!(lagging_members(&readings).is_empty());
+        let (agree, message) = verdict(&readings);
+        assert!(agree == Some(false) && message.contains("no such key on c"), "{message}");
     }
 
     #[test]
-    fn one_answer_is_nothing_to_compare() {
-        let (agree, words) = verdict(&[reading("a", 9, Some(4), "x"), silent("b")]);
-        assert!(agree.is_none() && words.ends_with("No response from b."), "{words}");
+    fn single_response_cannot_be_compared() {
+        let (agree, message) = verdict(&[reading("a", 9, Some(4), "x"), unreachable("b")]);
+        assert!(agree.is_none() && message.ends_with("No response from b."), "{message}");
     }
 }

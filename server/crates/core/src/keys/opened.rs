@@ -3,20 +3,20 @@
 
 use crate::{
     audit::AuditDraft,
-    backups::temporary_etcd::Stage,
+    backups::temporary_etcd::TempEtcdStage,
     context::OpenedSnapshots,
     error::CoreError,
     keys::{ExportQuery, FileFormat, Keys, client::KeyClient},
     permit::{Permit, act, scope_of},
 };
 use quorate_domain::{
-    Action, ClusterId, Problem, ProblemKind, Scope, Seen, Timestamp,
+    Action, ClusterId, ClusterVisibility, Problem, ProblemKind, Scope, Timestamp,
     ids::SnapshotId,
+    json_u64::JsonU64,
     keys::{ImportFormat, KeyFile},
-    snapshots::{OpenedSnapshot, OpeningPhase, Snapshot, TakeKeys},
-    wide::Wide,
+    snapshots::{ExtractKeysRequest, OpenedSnapshot, OpeningPhase, Snapshot},
 };
-use quorate_throwaway::Throwaway;
+use quorate_temp_etcd::TempEtcd;
 use std::{
     collections::BTreeMap,
     path::PathBuf,
@@ -26,39 +26,39 @@ use std::{
 use tokio::{task::AbortHandle, time::Instant};
 
 /// For how long one is kept after somebody looked.
-const KEPT: Duration = Duration::from_secs(600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Each has an etcd of its own with all keys in memory.
-const AT_ONCE: usize = 2;
+const MAX_OPEN_SNAPSHOTS: usize = 2;
 
 /// What is open.
 #[derive(Default)]
-pub(crate) struct Opened(Mutex<Inner>);
+pub(crate) struct OpenedSnapshotRegistry(Mutex<RegistryState>);
 
 #[derive(Default)]
-struct Inner {
-    open: BTreeMap<ClusterId, One>,
+struct RegistryState {
+    open: BTreeMap<ClusterId, RegistryEntry>,
     closed: bool,
 }
 
-struct One {
-    told: OpenedSnapshot,
-    looked: Instant,
+struct RegistryEntry {
+    status: OpenedSnapshot,
+    last_used: Instant,
     /// Where the bytes come to.
-    fetching: Option<PathBuf>,
+    download_path: Option<PathBuf>,
     /// Who brings it to life.
     task: Option<AbortHandle>,
-    etcd: Option<(Throwaway, KeyClient)>,
+    etcd: Option<(TempEtcd, KeyClient)>,
 }
 
-impl One {
-    fn told(&self, now: Timestamp) -> OpenedSnapshot {
-        let left = KEPT.saturating_sub(self.looked.elapsed());
-        let until = now.plus_millis(i64::try_from(left.as_millis()).unwrap_or_default());
-        OpenedSnapshot { until, ..self.told.clone() }
+impl RegistryEntry {
+    fn status_at(&self, now: Timestamp) -> OpenedSnapshot {
+        let remaining = IDLE_TIMEOUT.saturating_sub(self.last_used.elapsed());
+        let until = now.plus_millis(i64::try_from(remaining.as_millis()).unwrap_or_default());
+        OpenedSnapshot { until, ..self.status.clone() }
     }
 }
 
-impl Drop for One {
+impl Drop for RegistryEntry {
     fn drop(&mut self) {
         if let Some(task) = &self.task {
             task.abort();
@@ -66,114 +66,127 @@ impl Drop for One {
     }
 }
 
-impl Opened {
+impl OpenedSnapshotRegistry {
     /// Begins to open one; what is open of the same snapshot already, if so. Whoever finds no room is told names of `seen` clusters only.
-    fn begin(&self, new: OpenedSnapshot, seen: &Seen) -> Result<Option<OpenedSnapshot>, CoreError> {
+    fn register(
+        &self,
+        new: OpenedSnapshot,
+        visibility: &ClusterVisibility,
+    ) -> Result<Option<OpenedSnapshot>, CoreError> {
         let mut inner = self.inner();
         if inner.closed {
             return Err(Problem::new(ProblemKind::Unavailable, "The console is shutting down").into());
         }
         // One that failed is tried again.
-        inner.open.retain(|_, one| one.told.snapshot != new.snapshot || one.told.phase != OpeningPhase::Failed);
-        if let Some(one) = inner.open.values_mut().find(|one| one.told.snapshot == new.snapshot) {
-            one.looked = Instant::now();
-            return Ok(Some(one.told(new.at)));
+        inner
+            .open
+            .retain(|_, entry| entry.status.snapshot != new.snapshot || entry.status.phase != OpeningPhase::Failed);
+        if let Some(entry) = inner.open.values_mut().find(|entry| entry.status.snapshot == new.snapshot) {
+            entry.last_used = Instant::now();
+            return Ok(Some(entry.status_at(new.at)));
         }
         let open: Vec<&str> = inner
             .open
             .values()
-            .filter(|one| one.told.phase != OpeningPhase::Failed)
-            .map(|one| match &one.told.cluster {
-                Some(cluster) if !seen.sees(cluster) => "another snapshot",
-                _ => one.told.name.as_str(),
+            .filter(|entry| entry.status.phase != OpeningPhase::Failed)
+            .map(|entry| match &entry.status.cluster {
+                Some(cluster) if !visibility.can_see(cluster) => "another snapshot",
+                _ => entry.status.name.as_str(),
             })
             .collect();
-        if open.len() >= AT_ONCE {
-            let title = format!("{AT_ONCE} snapshots are already open: close one first");
+        if open.len() >= MAX_OPEN_SNAPSHOTS {
+            let title = format!("{MAX_OPEN_SNAPSHOTS} snapshots are already open: close one first");
             return Err(Problem::new(ProblemKind::Conflict, title).with_detail(open.join(", ")).into());
         }
-        let one = One { told: new.clone(), looked: Instant::now(), fetching: None, task: None, etcd: None };
-        inner.open.insert(new.id, one);
+        let entry = RegistryEntry {
+            status: new.clone(),
+            last_used: Instant::now(),
+            download_path: None,
+            task: None,
+            etcd: None,
+        };
+        inner.open.insert(new.id, entry);
         Ok(None)
     }
 
-    fn with<T>(&self, id: &ClusterId, look: impl FnOnce(&mut One) -> T) -> Option<T> {
-        self.inner().open.get_mut(id).map(look)
+    fn with_entry<T>(&self, id: &ClusterId, access: impl FnOnce(&mut RegistryEntry) -> T) -> Option<T> {
+        self.inner().open.get_mut(id).map(access)
     }
 
-    fn stage(&self, id: &ClusterId, stage: Stage) {
-        self.with(id, |one| match stage {
-            Stage::Fetching(path) => one.fetching = Some(path),
-            Stage::Restoring => {
-                one.fetching = None;
-                (one.told.phase, one.told.bytes) = (OpeningPhase::Restoring, one.told.expected);
+    fn set_stage(&self, id: &ClusterId, stage: TempEtcdStage) {
+        self.with_entry(id, |entry| match stage {
+            TempEtcdStage::Fetching(path) => entry.download_path = Some(path),
+            TempEtcdStage::Restoring => {
+                entry.download_path = None;
+                (entry.status.phase, entry.status.bytes) = (OpeningPhase::Restoring, entry.status.expected);
             }
         });
     }
 
     /// It is open, or is not.
-    fn ended(&self, id: &ClusterId, lived: Result<Throwaway, String>) {
+    fn finish_opening(&self, id: &ClusterId, result: Result<TempEtcd, String>) {
         // Where nobody wants it any more, it goes here.
-        self.with(id, |one| {
-            one.fetching = None;
-            match lived {
+        self.with_entry(id, |entry| {
+            entry.download_path = None;
+            match result {
                 Ok(etcd) => {
-                    (one.told.phase, one.told.revision) = (OpeningPhase::Open, Some(etcd.revision()));
-                    let client = KeyClient::of(etcd.client().clone());
-                    one.etcd = Some((etcd, client));
+                    (entry.status.phase, entry.status.revision) = (OpeningPhase::Open, Some(etcd.revision()));
+                    let client = KeyClient::new(etcd.client().clone());
+                    entry.etcd = Some((etcd, client));
                 }
-                Err(problem) => (one.told.phase, one.told.problem) = (OpeningPhase::Failed, problem),
+                Err(problem) => (entry.status.phase, entry.status.problem) = (OpeningPhase::Failed, problem),
             }
         });
     }
 
     /// The client of an opened snapshot; none for an id that is no such one's.
     pub(crate) fn client(&self, id: &ClusterId) -> Option<Result<KeyClient, CoreError>> {
-        self.with(id, |one| match (&one.etcd, one.told.phase) {
+        self.with_entry(id, |entry| match (&entry.etcd, entry.status.phase) {
             (Some((_, client)), _) => Ok(client.clone()),
             (None, OpeningPhase::Failed) => {
-                let title = format!("Cannot open snapshot {}", one.told.name);
-                Err(Problem::new(ProblemKind::Conflict, title).with_detail(one.told.problem.clone()).into())
+                let title = format!("Cannot open snapshot {}", entry.status.name);
+                Err(Problem::new(ProblemKind::Conflict, title).with_detail(entry.status.problem.clone()).into())
             }
-            (None, _) => Err(CoreError::conflict(format!("Snapshot {} is still opening", one.told.name))),
+            (None, _) => Err(CoreError::conflict(format!("Snapshot {} is still opening", entry.status.name))),
         })
     }
 
     /// Ends one; whether there was one.
-    fn close_one(&self, id: &ClusterId) -> bool {
-        let one = self.inner().open.remove(id);
-        one.is_some()
+    fn remove(&self, id: &ClusterId) -> bool {
+        let entry = self.inner().open.remove(id);
+        entry.is_some()
     }
 
     /// Ends those that nobody looked at since [`KEPT`] before `now`; which.
-    fn sweep(&self, now: Instant) -> Vec<ClusterId> {
+    fn evict_idle(&self, now: Instant) -> Vec<ClusterId> {
         let mut inner = self.inner();
-        let idle = |one: &One| now.duration_since(one.looked) >= KEPT;
-        let gone: Vec<ClusterId> = inner.open.iter().filter(|(_, one)| idle(one)).map(|(id, _)| id.clone()).collect();
-        inner.open.retain(|id, _| !gone.contains(id));
-        gone
+        let idle = |entry: &RegistryEntry| now.duration_since(entry.last_used) >= IDLE_TIMEOUT;
+        let evicted: Vec<ClusterId> =
+            inner.open.iter().filter(|(_, entry)| idle(entry)).map(|(id, _)| id.clone()).collect();
+        inner.open.retain(|id, _| !evicted.contains(id));
+        evicted
     }
 
     /// Opens none any more; those that are open, to be ended.
-    pub(crate) fn close(&self) -> Vec<Throwaway> {
+    pub(crate) fn close(&self) -> Vec<TempEtcd> {
         let mut inner = self.inner();
         inner.closed = true;
         let mut open = std::mem::take(&mut inner.open);
-        open.values_mut().filter_map(|one| Some(one.etcd.take()?.0)).collect()
+        open.values_mut().filter_map(|entry| Some(entry.etcd.take()?.0)).collect()
     }
 
-    fn inner(&self) -> MutexGuard<'_, Inner> {
+    fn inner(&self) -> MutexGuard<'_, RegistryState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl OpenedSnapshots for Opened {
+impl OpenedSnapshots for OpenedSnapshotRegistry {
     fn source(&self, id: &ClusterId) -> Option<(String, Option<ClusterId>)> {
-        self.with(id, |one| (format!("snapshot {}", one.told.name), one.told.cluster.clone()))
+        self.with_entry(id, |entry| (format!("snapshot {}", entry.status.name), entry.status.cluster.clone()))
     }
 
     fn touch(&self, id: &ClusterId) {
-        self.with(id, |one| one.looked = Instant::now());
+        self.with_entry(id, |entry| entry.last_used = Instant::now());
     }
 }
 
@@ -193,10 +206,10 @@ impl Keys {
             id: ClusterId::from_random(self.random()),
             snapshot: snapshot.id.clone(),
             name: snapshot.name.clone(),
-            cluster: snapshot.whose().cloned(),
+            cluster: snapshot.owning_cluster().cloned(),
             cluster_name: snapshot.cluster_name.clone(),
             phase: OpeningPhase::Fetching,
-            bytes: Wide(0),
+            bytes: JsonU64(0),
             expected: snapshot.bytes,
             revision: None,
             problem: String::new(),
@@ -209,21 +222,26 @@ impl Keys {
         self.audit
             .record(AuditDraft::by(permit.actor(), "snapshot.open", &snapshot.name).detail(&snapshot.cluster_name))
             .await?;
-        if let Some(open) = opened.begin(new.clone(), &permit.actor().rights.seen())? {
+        if let Some(open) = opened.register(new.clone(), &permit.actor().rights.visible_clusters())? {
             return Ok(open);
         }
-        let (service, key, stop) = (self.clone(), new.id.clone(), self.stop.clone());
-        let opening = stop.run_until_cancelled_owned(async move { service.open(&key, &snapshot).await });
+        let (service, opened_id, stop) = (self.clone(), new.id.clone(), self.stop.clone());
+        let opening = stop.run_until_cancelled_owned(async move { service.open(&opened_id, &snapshot).await });
         let task = self.backups.spawn_temporary_etcd(opening);
-        opened.with(&new.id, |one| one.task = Some(task));
-        opened.with(&new.id, |one| one.told(now)).ok_or_else(|| CoreError::not_found("opened snapshot", &new.id))
+        opened.with_entry(&new.id, |entry| entry.task = Some(task));
+        opened
+            .with_entry(&new.id, |entry| entry.status_at(now))
+            .ok_or_else(|| CoreError::not_found("opened snapshot", &new.id))
     }
 
     async fn open(&self, id: &ClusterId, snapshot: &Snapshot) {
         let opened = &self.opened;
-        let lived =
-            self.backups.bring_to_life(snapshot, &|stage| opened.stage(id, stage)).await.map_err(|error| error.why);
-        opened.ended(id, lived);
+        let result = self
+            .backups
+            .start_temp_etcd(snapshot, &|stage| opened.set_stage(id, stage))
+            .await
+            .map_err(|error| error.reason);
+        opened.finish_opening(id, result);
     }
 
     /// What is open or being opened, in no particular order. Does not count as a look.
@@ -234,15 +252,17 @@ impl Keys {
         &self,
         permit: &Permit<act::ReadSnapshots>,
     ) -> Result<Vec<OpenedSnapshot>, CoreError> {
-        let (parts, now) = (&self.opened, self.now());
-        let all: Vec<_> = parts.inner().open.values().map(|one| (one.told(now), one.fetching.clone())).collect();
-        let mut told = Vec::new();
+        let (registry, now) = (&self.opened, self.now());
+        let entries: Vec<_> =
+            registry.inner().open.values().map(|entry| (entry.status_at(now), entry.download_path.clone())).collect();
+        let mut statuses = Vec::new();
         let rights = &permit.actor().rights;
-        let mine = |one: &OpenedSnapshot| rights.allows(Action::ReadSnapshots, &scope_of(one.cluster.as_ref()));
-        for (one, fetching) in all.into_iter().filter(|(one, _)| mine(one)) {
-            told.push(measured(one, fetching).await);
+        let is_readable =
+            |entry: &OpenedSnapshot| rights.allows(Action::ReadSnapshots, &scope_of(entry.cluster.as_ref()));
+        for (entry, download_path) in entries.into_iter().filter(|(entry, _)| is_readable(entry)) {
+            statuses.push(with_download_progress(entry, download_path).await);
         }
-        Ok(told)
+        Ok(statuses)
     }
 
     /// One of them; counts as a look, which keeps it open.
@@ -254,14 +274,15 @@ impl Keys {
         permit: &Permit<act::ReadSnapshots>,
         id: &ClusterId,
     ) -> Result<OpenedSnapshot, CoreError> {
-        self.reaches_opened(permit, id)?;
-        let (parts, now) = (&self.opened, self.now());
-        let look = |one: &mut One| {
-            one.looked = Instant::now();
-            (one.told(now), one.fetching.clone())
+        self.check_snapshot_access(permit, id)?;
+        let (registry, now) = (&self.opened, self.now());
+        let touch = |entry: &mut RegistryEntry| {
+            entry.last_used = Instant::now();
+            (entry.status_at(now), entry.download_path.clone())
         };
-        let (one, fetching) = parts.with(id, look).ok_or_else(|| CoreError::not_found("opened snapshot", id))?;
-        Ok(measured(one, fetching).await)
+        let (entry, download_path) =
+            registry.with_entry(id, touch).ok_or_else(|| CoreError::not_found("opened snapshot", id))?;
+        Ok(with_download_progress(entry, download_path).await)
     }
 
     /// Closes one.
@@ -269,11 +290,11 @@ impl Keys {
     /// # Errors
     /// `NotFound` when it is not open any more.
     pub async fn close_snapshot(&self, permit: &Permit<act::ReadSnapshots>, id: &ClusterId) -> Result<(), CoreError> {
-        self.reaches_opened(permit, id)?;
-        if !self.opened.close_one(id) {
+        self.check_snapshot_access(permit, id)?;
+        if !self.opened.remove(id) {
             return Err(CoreError::not_found("opened snapshot", id));
         }
-        self.forget(id);
+        self.evict_cluster(id);
         Ok(())
     }
 
@@ -286,58 +307,58 @@ impl Keys {
         &self,
         from: &Permit<act::ReadValues>,
         to: &Permit<act::WriteKeys>,
-        take: &TakeKeys,
+        request: &ExtractKeysRequest,
     ) -> Result<KeyFile, CoreError> {
         let Scope::Keys(opened, _) = from.scope() else {
             return Err(CoreError::internal("the permit is for a different prefix"));
         };
-        if *to.cluster()? != take.cluster {
+        if *to.cluster()? != request.cluster {
             return Err(CoreError::internal("the permit is for a different cluster"));
         }
-        let parts = &self.opened;
-        let (name, revision) = parts
-            .with(opened, |one| (one.told.name.clone(), one.told.revision))
+        let registry = &self.opened;
+        let (name, revision) = registry
+            .with_entry(opened, |entry| (entry.status.name.clone(), entry.status.revision))
             .ok_or_else(|| CoreError::not_found("opened snapshot", opened))?;
         let query = ExportQuery {
-            prefix: take.prefix.clone(),
-            exact: take.exact,
+            prefix: request.prefix.clone(),
+            exact: request.exact,
             revision,
             format: FileFormat::Ndjson,
             // Whoever may read a snapshot reads every secret in it, and the row of the export says so.
             reveal: true,
         };
         let export = self.export_keys(from, &query).await?;
-        self.keep_key_file(to, &format!("{name} {}", take.prefix), ImportFormat::Ndjson.into(), export.parts).await
+        self.store_key_file(to, &format!("{name} {}", request.prefix), ImportFormat::Ndjson.into(), export.parts).await
     }
 
-    fn reaches_opened(&self, permit: &Permit<act::ReadSnapshots>, id: &ClusterId) -> Result<(), CoreError> {
-        let of = self.opened.source(id).and_then(|(_, cluster)| cluster);
-        permit.reaches(of.as_ref(), || CoreError::not_found("opened snapshot", id))
+    fn check_snapshot_access(&self, permit: &Permit<act::ReadSnapshots>, id: &ClusterId) -> Result<(), CoreError> {
+        let source_cluster = self.opened.source(id).and_then(|(_, cluster)| cluster);
+        permit.ensure_covers(source_cluster.as_ref(), || CoreError::not_found("opened snapshot", id))
     }
 
     /// Closes what nobody looks at.
-    pub(crate) fn sweep_opened(&self) {
-        for id in self.opened.sweep(Instant::now()) {
-            self.forget(&id);
+    pub(crate) fn close_idle_snapshots(&self) {
+        for id in self.opened.evict_idle(Instant::now()) {
+            self.evict_cluster(&id);
         }
     }
 }
 
 /// With the bytes that are there by now.
-async fn measured(mut one: OpenedSnapshot, fetching: Option<PathBuf>) -> OpenedSnapshot {
-    if let Some(path) = fetching
-        && let Ok(there) = tokio::fs::metadata(&path).await
+async fn with_download_progress(mut status: OpenedSnapshot, download_path: Option<PathBuf>) -> OpenedSnapshot {
+    if let Some(path) = download_path
+        && let Ok(metadata) = tokio::fs::metadata(&path).await
     {
-        one.bytes = Wide(there.len());
+        status.bytes = JsonU64(metadata.len());
     }
-    one
+    status
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn new(n: u8) -> OpenedSnapshot {
+    fn snapshot(n: u8) -> OpenedSnapshot {
         OpenedSnapshot {
             id: ClusterId::from_random([n; 10]),
             snapshot: SnapshotId::from_random([n; 10]),
@@ -345,8 +366,8 @@ mod tests {
             cluster: None,
             cluster_name: "orders".into(),
             phase: OpeningPhase::Fetching,
-            bytes: Wide(0),
-            expected: Wide(7),
+            bytes: JsonU64(0),
+            expected: JsonU64(7),
             revision: None,
             problem: String::new(),
             at: Timestamp(0),
@@ -356,35 +377,43 @@ mod tests {
     }
 
     #[test]
-    fn few_are_open_at_once_each_once_and_one_that_failed_is_tried_again() {
-        let (opened, all) = (Opened::default(), Seen::default());
+    fn limits_open_snapshots_reuses_open_ones_and_retries_failed_ones() {
+        let (opened, all_visible) = (OpenedSnapshotRegistry::default(), ClusterVisibility::default());
         let hidden = ClusterId::from_random([7; 10]);
-        let second = OpenedSnapshot { cluster: Some(hidden.clone()), ..new(2) };
-        for one in [new(1), second] {
-            assert!(opened.begin(one, &all).expect("room").is_none());
+        let second = OpenedSnapshot { cluster: Some(hidden.clone()), ..snapshot(2) };
+        for status in [snapshot(1), second] {
+            assert!(opened.register(status, &all_visible).expect("room").is_none());
         }
-        let again = OpenedSnapshot { id: ClusterId::from_random([9; 10]), ..new(1) };
-        assert_eq!(opened.begin(again.clone(), &all).expect("open").map(|one| one.id), Some(new(1).id));
-        for (seen, told) in [(&all, "1.db, 2.db"), (&Seen::AllBut(vec![hidden]), "1.db, another snapshot")] {
-            let refused = Problem::from(opened.begin(new(3), seen).expect_err("no room"));
-            assert_eq!((refused.kind, refused.detail.as_str()), (ProblemKind::Conflict, told));
+        let reopened = OpenedSnapshot { id: ClusterId::from_random([9; 10]), ..snapshot(1) };
+        assert_eq!(
+            opened.register(reopened.clone(), &all_visible).expect("open").map(|status| status.id),
+            Some(snapshot(1).id)
+        );
+        for (visibility, expected) in
+            [(&all_visible, "1.db, 2.db"), (&ClusterVisibility::AllExcept(vec![hidden]), "1.db, another snapshot")]
+        {
+            let refused = Problem::from(opened.register(snapshot(3), visibility).expect_err("no room"));
+            assert_eq!((refused.kind, refused.detail.as_str()), (ProblemKind::Conflict, expected));
         }
-        opened.ended(&new(1).id, Err("the disk is full".into()));
-        let told = opened.client(&new(1).id).expect("known").err().map(Problem::from).expect("failed");
-        assert_eq!(told.detail, "the disk is full");
-        assert!(opened.begin(again, &all).expect("room").is_none() && opened.source(&new(1).id).is_none());
+        opened.finish_opening(&snapshot(1).id, Err("the disk is full".into()));
+        let problem = opened.client(&snapshot(1).id).expect("known").err().map(Problem::from).expect("failed");
+        assert_eq!(problem.detail, "the disk is full");
+        assert!(
+            opened.register(reopened, &all_visible).expect("room").is_none()
+                && opened.source(&snapshot(1).id).is_none()
+        );
     }
 
     #[test]
-    fn what_nobody_looks_at_is_closed_and_nothing_is_opened_once_the_console_stops() {
-        let opened = Opened::default();
-        opened.begin(new(1), &Seen::default()).expect("room");
-        let later = Instant::now() + KEPT;
-        assert_eq!(opened.sweep(Instant::now()), []);
-        opened.with(&new(1).id, |one| assert!(one.told(Timestamp(5)).until > Timestamp(5)));
-        assert_eq!(opened.sweep(later), [new(1).id]);
-        assert!(opened.source(&new(1).id).is_none() && !opened.close_one(&new(1).id));
+    fn closes_idle_snapshots_and_opens_none_after_shutdown() {
+        let opened = OpenedSnapshotRegistry::default();
+        opened.register(snapshot(1), &ClusterVisibility::default()).expect("room");
+        let later = Instant::now() + IDLE_TIMEOUT;
+        assert_eq!(opened.evict_idle(Instant::now()), []);
+        opened.with_entry(&snapshot(1).id, |entry| assert!(entry.status_at(Timestamp(5)).until > Timestamp(5)));
+        assert_eq!(opened.evict_idle(later), [snapshot(1).id]);
+        assert!(opened.source(&snapshot(1).id).is_none() && !opened.remove(&snapshot(1).id));
         opened.close();
-        assert!(opened.begin(new(1), &Seen::default()).is_err());
+        assert!(opened.register(snapshot(1), &ClusterVisibility::default()).is_err());
     }
 }

@@ -3,10 +3,10 @@
 //! is told with its line in the file that was brought.
 
 use super::{
-    edit::about,
-    rules::may,
-    unhurried,
-    values::{masked_problem, missing},
+    edit::permitted_key,
+    rules::may_access_key,
+    run_blocking,
+    values::{key_not_found, masked_problem},
 };
 use crate::{
     error::CoreError,
@@ -15,24 +15,24 @@ use crate::{
 };
 use quorate_domain::{
     Action, KeyFileId,
-    keys::{FilePlace, ImportChange, ImportPreview, ImportWhat, Key, PreviewQuery, ValueDiff},
-    wide::Wide,
+    json_u64::JsonU64,
+    keys::{FileCursor, ImportAction, ImportChange, ImportPreview, Key, PreviewQuery, ValueDiff},
 };
 use quorate_keys::{
     bulk, diff,
-    files::{Record, at_record},
+    files::{KeyRecord, at_record},
 };
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::Instant;
 
 /// How long etcd may take to say what is there under a batch of keys.
-const ANSWER: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most problems, and keys, that an answer names.
-const NAMED: usize = 100;
+const MAX_LISTED: usize = 100;
 /// How long one answer looks, …
-const SLICE: Duration = Duration::from_secs(3);
+const MAX_TIME_PER_CALL: Duration = Duration::from_secs(3);
 /// … and at how many bytes of keys and values; both end with a part of the file.
-const BYTES: usize = 4 << 20;
+const MAX_BYTES_PER_CALL: usize = 4 << 20;
 
 impl Keys {
     /// What an import of a kept file would do now, as far as that can be seen in some seconds; the answer says where to go on.
@@ -46,49 +46,49 @@ impl Keys {
         query: &PreviewQuery,
     ) -> Result<ImportPreview, CoreError> {
         let cluster = permit.cluster()?;
-        let kept = self.key_file_of(cluster, id).await?;
-        let until = Instant::now() + SLICE;
-        let mut place = query.from.unwrap_or_default();
-        let mut preview = Preview::new(query.names, kept.file.keys);
-        preview.told.parsed = kept.file.parsed;
-        while place.part < kept.parts {
-            let records = self.records(id, place.part).await?;
-            let next = FilePlace {
-                part: place.part + 1,
+        let stored = self.key_file_of(cluster, id).await?;
+        let deadline = Instant::now() + MAX_TIME_PER_CALL;
+        let mut position = query.from.unwrap_or_default();
+        let mut preview = PreviewBuilder::new(query.names, stored.file.keys);
+        preview.result.parsed = stored.file.parsed;
+        while position.part < stored.parts {
+            let records = self.key_file_records(id, position.part).await?;
+            let next = FileCursor {
+                part: position.part + 1,
                 skip: 0,
-                before: Wide(place.before.0.saturating_add(records.len() as u64)),
+                before: JsonU64(position.before.0.saturating_add(records.len() as u64)),
             };
-            let (mut fit, mut places) = (Vec::new(), VecDeque::new());
-            for (record, skip) in records.into_iter().zip(0..).skip(place.skip as usize) {
-                let here = FilePlace { skip, ..place };
-                let mine = may(permit.actor(), Action::WriteKeys, cluster, record.key.as_bytes());
-                let rights = (!mine).then(|| "you do not have permission to write this key".to_owned());
-                match rights.or_else(|| bulk::unfit(&record)) {
-                    Some(why) => preview.problem(here, &record, &why),
+            let (mut valid, mut positions) = (Vec::new(), VecDeque::new());
+            for (record, skip) in records.into_iter().zip(0..).skip(position.skip as usize) {
+                let record_position = FileCursor { skip, ..position };
+                let may_write = may_access_key(permit.actor(), Action::WriteKeys, cluster, record.key.as_bytes());
+                let denial = (!may_write).then(|| "you do not have permission to write this key".to_owned());
+                match denial.or_else(|| bulk::invalid_reason(&record)) {
+                    Some(reason) => preview.add_problem(record_position, &record, &reason),
                     None => {
-                        fit.push(record);
-                        places.push_back(here);
+                        valid.push(record);
+                        positions.push_back(record_position);
                     }
                 }
             }
-            for batch in bulk::batches(fit) {
-                let ask = async |client| bulk::found(&client, &batch, ANSWER).await;
-                let there = self.ask_for_keys(cluster, ask).await?;
+            for batch in bulk::batches(valid) {
+                let request = async |client| bulk::read_existing(&client, &batch, REQUEST_TIMEOUT).await;
+                let existing = self.read_with_failover(cluster, request).await?;
                 for record in batch {
-                    let what = bulk::decide(query.mode, &record, there.get(record.key.as_bytes()), None);
-                    preview.note(places.pop_front().unwrap_or(next), record, what);
+                    let change = bulk::decide(query.mode, &record, existing.get(record.key.as_bytes()), None);
+                    preview.add_change(positions.pop_front().unwrap_or(next), record, change);
                 }
-                if preview.ended() {
-                    return Ok(preview.told);
+                if preview.is_finished() {
+                    return Ok(preview.result);
                 }
             }
-            place = next;
-            if preview.bytes >= BYTES || until <= Instant::now() {
+            position = next;
+            if preview.bytes >= MAX_BYTES_PER_CALL || deadline <= Instant::now() {
                 break;
             }
         }
-        preview.told.next = (place.part < kept.parts).then_some(place);
-        Ok(preview.told)
+        preview.result.next = (position.part < stored.parts).then_some(position);
+        Ok(preview.result)
     }
 
     /// How the value of the permit's key in a kept file differs from what is there now; where it is not there, it counts as empty.
@@ -101,88 +101,88 @@ impl Keys {
         id: &KeyFileId,
         key: &Key,
     ) -> Result<ValueDiff, CoreError> {
-        let (cluster, key) = about(permit, key)?;
-        let kept = self.key_file_of(cluster, id).await?;
-        if self.masked(permit, cluster, key, false).await? {
+        let (cluster, key) = permitted_key(permit, key)?;
+        let stored = self.key_file_of(cluster, id).await?;
+        if self.check_masked(permit, cluster, key, false).await? {
             return Err(masked_problem());
         }
-        for part in 0..kept.parts {
-            let records = self.records(id, part).await?;
+        for part in 0..stored.parts {
+            let records = self.key_file_records(id, part).await?;
             if let Some(record) = records.into_iter().find(|record| record.key == *key) {
-                let there = self.pair_at(cluster, key, None).await?.0;
-                let value = there.map(|pair| pair.value).unwrap_or_default();
-                return unhurried(move || diff(&value, &record.value)).await;
+                let current = self.pair_at(cluster, key, None).await?.0;
+                let value = current.map(|pair| pair.value).unwrap_or_default();
+                return run_blocking(move || diff(&value, &record.value)).await;
             }
         }
-        Err(missing(key, None))
+        Err(key_not_found(key, None))
     }
 }
 
 /// A preview that is being made.
-struct Preview {
-    told: ImportPreview,
+struct PreviewBuilder {
+    result: ImportPreview,
     /// It ends where the next keys are named.
-    names: bool,
+    stop_when_listed: bool,
     /// Of the records that were looked at.
     bytes: usize,
 }
 
 /// The number of a record in its file, from 1.
-fn number_of(place: FilePlace) -> u64 {
-    place.before.0.saturating_add(u64::from(place.skip) + 1)
+fn record_number(position: FileCursor) -> u64 {
+    position.before.0.saturating_add(u64::from(position.skip) + 1)
 }
 
 /// The line where a record stands: what operations keep has one record a line.
-fn line_of(place: FilePlace, record: &Record) -> u64 {
-    record.line.map_or_else(|| number_of(place), |line| line.0)
+fn line_of(position: FileCursor, record: &KeyRecord) -> u64 {
+    record.line.map_or_else(|| record_number(position), |line| line.0)
 }
 
-impl Preview {
-    fn new(names: bool, of: Wide) -> Self {
-        Self { told: ImportPreview { of, ..ImportPreview::default() }, names, bytes: 0 }
+impl PreviewBuilder {
+    fn new(stop_when_listed: bool, total: JsonU64) -> Self {
+        Self { result: ImportPreview { total, ..ImportPreview::default() }, stop_when_listed, bytes: 0 }
     }
 
-    fn looked(&mut self, record: &Record) {
-        self.told.looked.0 += 1;
+    fn count_scanned(&mut self, record: &KeyRecord) {
+        self.result.scanned.0 += 1;
         self.bytes += record.key.0.len() + record.value.len();
     }
 
-    fn problem(&mut self, place: FilePlace, record: &Record, why: &str) {
-        self.looked(record);
-        if self.told.problems.len() < NAMED {
-            let line = line_of(place, record);
-            self.told.problems.push((Wide(line), at_record(number_of(place), line, why)));
+    fn add_problem(&mut self, position: FileCursor, record: &KeyRecord, reason: &str) {
+        self.count_scanned(record);
+        if self.result.problems.len() < MAX_LISTED {
+            let line = line_of(position, record);
+            self.result.problems.push((JsonU64(line), at_record(record_number(position), line, reason)));
         }
     }
 
-    fn note(&mut self, place: FilePlace, record: Record, what: ImportWhat) {
-        if self.ended() {
+    fn add_change(&mut self, position: FileCursor, record: KeyRecord, change: ImportAction) {
+        if self.is_finished() {
             return;
         }
-        if what != ImportWhat::Same && self.told.sample.len() == NAMED {
-            if self.names {
-                self.told.next = Some(place);
+        if change != ImportAction::Same && self.result.sample.len() == MAX_LISTED {
+            if self.stop_when_listed {
+                self.result.next = Some(position);
                 return;
             }
-            self.told.unnamed.get_or_insert(place);
+            self.result.first_unlisted.get_or_insert(position);
         }
-        self.looked(&record);
-        let counted = match what {
-            ImportWhat::Add => &mut self.told.adds,
-            ImportWhat::Change => &mut self.told.changes,
-            ImportWhat::Same => &mut self.told.same,
-            ImportWhat::Skip => &mut self.told.skipped,
+        self.count_scanned(&record);
+        let counter = match change {
+            ImportAction::Add => &mut self.result.adds,
+            ImportAction::Change => &mut self.result.changes,
+            ImportAction::Same => &mut self.result.same,
+            ImportAction::Skip => &mut self.result.skipped,
         };
-        counted.0 += 1;
-        if what != ImportWhat::Same && self.told.sample.len() < NAMED {
-            let line = Wide(line_of(place, &record));
-            self.told.sample.push(ImportChange { key: record.key, what, line });
+        counter.0 += 1;
+        if change != ImportAction::Same && self.result.sample.len() < MAX_LISTED {
+            let line = JsonU64(line_of(position, &record));
+            self.result.sample.push(ImportChange { key: record.key, action: change, line });
         }
     }
 
     /// Whether the keys were named that were asked for.
-    fn ended(&self) -> bool {
-        self.told.next.is_some()
+    fn is_finished(&self) -> bool {
+        self.result.next.is_some()
     }
 }
 
@@ -190,41 +190,46 @@ impl Preview {
 mod tests {
     use super::*;
 
-    fn record(line: Option<u64>) -> Record {
-        Record { key: Key::raw("/a"), line: line.map(Wide), ..Record::default() }
+    fn record(line: Option<u64>) -> KeyRecord {
+        KeyRecord { key: Key::raw("/a"), line: line.map(JsonU64), ..KeyRecord::default() }
     }
 
     /// The record of this number, in the second part of a file.
-    fn place(number: u32) -> FilePlace {
-        FilePlace { part: 1, skip: number - 3, before: Wide(2) }
+    fn position(number: u32) -> FileCursor {
+        FileCursor { part: 1, skip: number - 3, before: JsonU64(2) }
     }
 
     #[test]
-    fn a_problem_is_told_with_the_line_of_the_file_that_was_brought() {
-        let mut preview = Preview::new(false, Wide(20));
-        preview.problem(place(17), &record(Some(17)), "no");
-        preview.problem(place(3), &record(Some(1)), "no");
-        preview.problem(place(9), &record(None), "no");
-        let told = [(Wide(17), "no".to_owned()), (Wide(1), "record 3: no".to_owned()), (Wide(9), "no".to_owned())];
-        assert_eq!(preview.told.problems, told);
-        assert_eq!((preview.told.looked, preview.told.of), (Wide(3), Wide(20)));
+    fn problem_has_the_line_of_the_uploaded_file() {
+        let mut preview = PreviewBuilder::new(false, JsonU64(20));
+        preview.add_problem(position(17), &record(Some(17)), "no");
+        preview.add_problem(position(3), &record(Some(1)), "no");
+        preview.add_problem(position(9), &record(None), "no");
+        let expected =
+            [(JsonU64(17), "no".to_owned()), (JsonU64(1), "record 3: no".to_owned()), (JsonU64(9), "no".to_owned())];
+        assert_eq!(preview.result.problems, expected);
+        assert_eq!((preview.result.scanned, preview.result.total), (JsonU64(3), JsonU64(20)));
     }
 
     #[test]
-    fn names_end_where_the_next_ones_begin_and_counts_go_on() {
-        for names in [false, true] {
-            let mut preview = Preview::new(names, Wide(152));
-            preview.note(place(3), record(None), ImportWhat::Same);
-            (4..=152).for_each(|number| preview.note(place(number), record(None), ImportWhat::Add));
+    fn full_key_list_stops_the_scan_only_on_request() {
+        for stop_when_listed in [false, true] {
+            let mut preview = PreviewBuilder::new(stop_when_listed, JsonU64(152));
+            preview.add_change(position(3), record(None), ImportAction::Same);
+            (4..=152).for_each(|number| preview.add_change(position(number), record(None), ImportAction::Add));
             assert_eq!(
-                (preview.told.sample.len(), preview.told.sample[0].line),
-                (NAMED, Wide(4)),
+                (preview.result.sample.len(), preview.result.sample[0].line),
+                (MAX_LISTED, JsonU64(4)),
                 "the same is no difference"
             );
-            let rest = Some(place(104));
-            let (next, unnamed, adds) = if names { (rest, None, 100) } else { (None, rest, 149) };
-            assert_eq!((preview.told.next, preview.told.unnamed, preview.told.adds), (next, unnamed, Wide(adds)));
-            assert_eq!(preview.told.looked, Wide(adds + 1));
+            let first_unlisted = Some(position(104));
+            let (next, unlisted, adds) =
+                if stop_when_listed { (first_unlisted, None, 100) } else { (None, first_unlisted, 149) };
+            assert_eq!(
+                (preview.result.next, preview.result.first_unlisted, preview.result.adds),
+                (next, unlisted, JsonU64(adds))
+            );
+            assert_eq!(preview.result.scanned, JsonU64(adds + 1));
         }
     }
 }

@@ -21,10 +21,10 @@ impl Keys {
     /// `NotFound`.
     pub async fn key_settings(&self, permit: &Permit<act::ViewKeys>) -> Result<KeySettings, CoreError> {
         let cluster = permit.cluster()?;
-        self.keys_of(cluster).await?;
+        self.key_source_name(cluster).await?;
         let mut settings = self.key_settings_of(cluster).await?;
-        if let Some(mine) = self.key_prefixes(permit.actor(), Action::ViewKeys, cluster) {
-            settings.masked.retain(|mask| mine.iter().any(|prefix| overlap(prefix, mask)));
+        if let Some(prefixes) = self.key_prefixes(permit.actor(), Action::ViewKeys, cluster) {
+            settings.masked.retain(|mask| prefixes.iter().any(|prefix| overlap(prefix, mask)));
         }
         Ok(settings)
     }
@@ -41,12 +41,12 @@ impl Keys {
     ) -> Result<(), CoreError> {
         let cluster = permit.cluster()?;
         let record = self.clusters.record_of(cluster).await?;
-        if let Some((field, why)) = settings.problem() {
-            return Err(Problem::field(field, why).into());
+        if let Some((field, message)) = settings.validation_error() {
+            return Err(Problem::field(field, message).into());
         }
         let mut tx = self.store.begin().await?;
         tx.set_key_settings(cluster, settings).await?;
-        let draft = AuditDraft::by(permit.actor(), "key.settings", &record.name).detail(&words(settings));
+        let draft = AuditDraft::by(permit.actor(), "key.settings", &record.name).detail(&describe_settings(settings));
         draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         Ok(())
@@ -55,7 +55,7 @@ impl Keys {
     pub(crate) async fn key_settings_of(&self, cluster: &ClusterId) -> Result<KeySettings, CoreError> {
         // A snapshot's keys are handled as those of its cluster.
         let cluster = match self.opened.source(cluster) {
-            Some((_, of)) => of,
+            Some((_, source_cluster)) => source_cluster,
             None => Some(cluster.clone()),
         };
         let Some(cluster) = cluster else { return Ok(KeySettings::default()) };
@@ -64,12 +64,12 @@ impl Keys {
 }
 
 /// Whether keys could start with both.
-fn overlap(one: &Key, other: &Key) -> bool {
-    one.is_prefix_of(other.as_bytes()) || other.is_prefix_of(one.as_bytes())
+fn overlap(first: &Key, second: &Key) -> bool {
+    first.is_prefix_of(second.as_bytes()) || second.is_prefix_of(first.as_bytes())
 }
 
 /// What the audit trail says of settings; prefixes come last, where a long row is cut.
-fn words(settings: &KeySettings) -> String {
+fn describe_settings(settings: &KeySettings) -> String {
     let keys = if settings.hash_in_audit { "hashes" } else { "names" };
     let masked: Vec<String> = settings.masked.iter().map(ToString::to_string).collect();
     let masked = if masked.is_empty() { "nothing".to_owned() } else { masked.join(", ") };
@@ -81,12 +81,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_read_as_a_person_would_say_them() {
+    fn describes_settings_for_the_audit_log() {
         assert_eq!(
-            words(&KeySettings::default()),
+            describe_settings(&KeySettings::default()),
             "undo for 72 h; key names in the audit log; masked: /registry/secrets/"
         );
-        let other = KeySettings { masked: vec![Key(vec![0xff])], hash_in_audit: true, undo_hours: 1 };
-        assert_eq!(words(&other), "undo for 1 h; key hashes in the audit log; masked: \\xff");
+        let custom = KeySettings { masked: vec![Key(vec![0xff])], hash_in_audit: true, undo_hours: 1 };
+        assert_eq!(describe_settings(&custom), "undo for 1 h; key hashes in the audit log; masked: \\xff");
     }
 }

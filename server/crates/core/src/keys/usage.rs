@@ -19,7 +19,7 @@ impl Keys {
     /// `NotFound`; `Unreachable`.
     pub async fn key_usage(&self, permit: &Permit<act::ViewKeys>) -> Result<KeyUsage, CoreError> {
         let cluster = permit.cluster()?;
-        let visible = self.visible_to(permit.actor(), cluster).await?;
-        self.ask_for_keys(cluster, async |client| prefix_usage(&client, &visible, TIME_LIMIT).await).await
+        let visible = self.listable_keys(permit.actor(), cluster).await?;
+        self.read_with_failover(cluster, async |client| prefix_usage(&client, &visible, TIME_LIMIT).await).await
     }
 }

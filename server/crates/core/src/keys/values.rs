@@ -4,11 +4,11 @@
 
 use super::{
     edit::{
-        about,
-        read::{meta_of, narrow, wide},
+        permitted_key,
+        read::{meta_of, to_api_revision, to_etcd_revision},
     },
-    rules::may,
-    unhurried,
+    rules::may_access_key,
+    run_blocking,
 };
 use crate::{
     actor::Actor,
@@ -19,21 +19,21 @@ use crate::{
 };
 use quorate_domain::{
     Action, ClusterId, Problem, ProblemKind,
-    keys::{DiffQuery, Form, Key, MERGE_MAX, MergeQuery, Merged, ValueDiff, ValueQuery, ValueView},
-    wide::Wide,
+    json_u64::JsonU64,
+    keys::{DiffQuery, Key, MAX_MERGE_BYTES, MergeQuery, MergeResult, ValueDiff, ValueFormat, ValueQuery, ValueView},
 };
 use quorate_etcd::{Pair, Range};
 use quorate_keys::{diff, forms, merge};
 use std::time::Duration;
 
 /// How long a lease may take to say how long it lives: the value is worth more than that.
-const TTL_ANSWER: Duration = Duration::from_secs(2);
+const TTL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a value is to be shown.
 #[derive(Clone, Copy)]
-struct Look {
-    form: Option<Form>,
-    all: bool,
+struct DisplayOptions {
+    form: Option<ValueFormat>,
+    untruncated: bool,
     masked: bool,
 }
 
@@ -43,13 +43,13 @@ impl Keys {
     /// # Errors
     /// `NotFound`; `Conflict` when the revision is compacted; `Forbidden` when etcd does not let the console read it.
     pub async fn value(&self, permit: &Permit<act::ReadValues>, query: &ValueQuery) -> Result<ValueView, CoreError> {
-        let (cluster, key) = about(permit, &query.key)?;
-        let masked = self.masked(permit, cluster, key, query.reveal).await?;
+        let (cluster, key) = permitted_key(permit, &query.key)?;
+        let masked = self.check_masked(permit, cluster, key, query.reveal).await?;
         let (pair, revision) = self.pair_at(cluster, key, query.revision).await?;
-        let pair = pair.ok_or_else(|| missing(key, query.revision))?;
-        let look = Look { form: query.form, all: query.all, masked };
-        let (lease, of) = (pair.lease, key.clone());
-        let mut view = unhurried(move || view_of(&of, &pair, revision, look)).await?;
+        let pair = pair.ok_or_else(|| key_not_found(key, query.revision))?;
+        let options = DisplayOptions { form: query.form, untruncated: query.all, masked };
+        let (lease, owned_key) = (pair.lease, key.clone());
+        let mut view = run_blocking(move || view_of(&owned_key, &pair, revision, options)).await?;
         view.meta.changed_at = self.changed_at(cluster, &view);
         if query.revision.is_none() {
             view.ttl = self.ttl(cluster, lease).await;
@@ -61,17 +61,17 @@ impl Keys {
     ///
     /// # Errors
     /// As [`Keys::value`].
-    pub async fn value_written(
+    pub async fn value_revisions(
         &self,
         permit: &Permit<act::ReadValues>,
         query: &ValueQuery,
-    ) -> Result<(Wide, Wide), CoreError> {
-        let (cluster, key) = about(permit, &query.key)?;
-        let revision = query.revision.map_or(0, narrow);
-        let range = Range { revision, keys_only: true, ..Range::of(key.0.clone()) };
+    ) -> Result<(JsonU64, JsonU64), CoreError> {
+        let (cluster, key) = permitted_key(permit, &query.key)?;
+        let revision = query.revision.map_or(0, to_etcd_revision);
+        let range = Range { revision, keys_only: true, ..Range::single(key.0.clone()) };
         let reply = self.read_range(cluster, &range).await?;
-        let pair = reply.pairs.first().ok_or_else(|| missing(key, query.revision))?;
-        Ok((wide(pair.mod_revision), query.revision.unwrap_or(wide(reply.revision))))
+        let pair = reply.pairs.first().ok_or_else(|| key_not_found(key, query.revision))?;
+        Ok((to_api_revision(pair.mod_revision), query.revision.unwrap_or(to_api_revision(reply.revision))))
     }
 
     /// The whole value of the permit's key.
@@ -83,12 +83,12 @@ impl Keys {
         permit: &Permit<act::ReadValues>,
         query: &ValueQuery,
     ) -> Result<Vec<u8>, CoreError> {
-        let (cluster, key) = about(permit, &query.key)?;
-        if self.masked(permit, cluster, key, query.reveal).await? {
+        let (cluster, key) = permitted_key(permit, &query.key)?;
+        if self.check_masked(permit, cluster, key, query.reveal).await? {
             return Err(masked_problem());
         }
         let (pair, _) = self.pair_at(cluster, key, query.revision).await?;
-        Ok(pair.ok_or_else(|| missing(key, query.revision))?.value)
+        Ok(pair.ok_or_else(|| key_not_found(key, query.revision))?.value)
     }
 
     /// How two values of the permit's key differ; where it was not there, it counts as empty.
@@ -100,16 +100,16 @@ impl Keys {
         permit: &Permit<act::ReadValues>,
         query: &DiffQuery,
     ) -> Result<ValueDiff, CoreError> {
-        let (cluster, key) = about(permit, &query.key)?;
-        if self.masked(permit, cluster, key, query.reveal).await? {
+        let (cluster, key) = permitted_key(permit, &query.key)?;
+        if self.check_masked(permit, cluster, key, query.reveal).await? {
             return Err(masked_problem());
         }
         let (from, to) =
             tokio::try_join!(self.pair_at(cluster, key, Some(query.from)), self.pair_at(cluster, key, query.to))?;
         let value = |pair: Option<Pair>| pair.map(|pair| pair.value);
         match (value(from.0), value(to.0)) {
-            (None, None) => Err(missing(key, Some(query.from))),
-            (from, to) => unhurried(move || diff(&from.unwrap_or_default(), &to.unwrap_or_default())).await,
+            (None, None) => Err(key_not_found(key, Some(query.from))),
+            (from, to) => run_blocking(move || diff(&from.unwrap_or_default(), &to.unwrap_or_default())).await,
         }
     }
 
@@ -122,10 +122,10 @@ impl Keys {
         &self,
         _permit: &Permit<act::ReadValues>,
         query: &MergeQuery,
-    ) -> Result<Merged, CoreError> {
+    ) -> Result<MergeResult, CoreError> {
         let query = query.clone();
         // Many changed lines take longer than a task of the runtime should.
-        tokio::task::spawn_blocking(move || merged(&query))
+        tokio::task::spawn_blocking(move || merge_texts(&query))
             .await
             .map_err(|e| CoreError::caused("the merge task failed", e))?
     }
@@ -142,14 +142,15 @@ impl Keys {
         pair: Pair,
         revision: i64,
     ) -> Result<ValueView, CoreError> {
-        let readable = may(actor, Action::ReadValues, cluster, key.as_bytes());
+        let readable = may_access_key(actor, Action::ReadValues, cluster, key.as_bytes());
         let masked = !readable || self.key_settings_of(cluster).await?.masks(key.as_bytes());
         let key = key.clone();
-        unhurried(move || view_of(&key, &pair, revision, Look { form: None, all: false, masked })).await
+        run_blocking(move || view_of(&key, &pair, revision, DisplayOptions { form: None, untruncated: false, masked }))
+            .await
     }
 
     /// Whether the value stays masked; that it does not is written down before it is read.
-    pub(super) async fn masked(
+    pub(super) async fn check_masked(
         &self,
         permit: &Permit<act::ReadValues>,
         cluster: &ClusterId,
@@ -171,11 +172,11 @@ impl Keys {
         &self,
         cluster: &ClusterId,
         key: &Key,
-        at: Option<Wide>,
+        requested_revision: Option<JsonU64>,
     ) -> Result<(Option<Pair>, i64), CoreError> {
-        let revision = at.map_or(0, narrow);
-        let (pair, now) = self.read_key(cluster, key.as_bytes(), revision).await?;
-        Ok((pair, if revision > 0 { revision } else { now }))
+        let revision = requested_revision.map_or(0, to_etcd_revision);
+        let (pair, current_revision) = self.read_key(cluster, key.as_bytes(), revision).await?;
+        Ok((pair, if revision > 0 { revision } else { current_revision }))
     }
 
     async fn ttl(&self, cluster: &ClusterId, lease: i64) -> Option<i64> {
@@ -183,40 +184,40 @@ impl Keys {
             return None;
         }
         let client = self.key_client(cluster).await.ok()?;
-        match client.member().lease(lease, false, TTL_ANSWER).await {
+        match client.member().lease(lease, false, TTL_TIMEOUT).await {
             Ok(reply) => Some(reply.ttl),
-            Err(error) if error.is_lease_gone() => Some(-1),
+            Err(error) if error.is_lease_not_found() => Some(-1),
             Err(_) => None,
         }
     }
 
     /// When the value that is shown came to be, where an index happens to know.
     fn changed_at(&self, cluster: &ClusterId, view: &ValueView) -> Option<quorate_domain::Timestamp> {
-        let keeper = self.parts.indexes.peek(cluster)?;
-        let known = keeper.read(|index| index.get(view.key.as_bytes())).flatten()?;
-        known.changed_at.filter(|_| known.mod_revision == view.meta.mod_revision)
+        let maintainer = self.caches.indexes.peek(cluster)?;
+        let indexed = maintainer.read(|index| index.get(view.key.as_bytes())).flatten()?;
+        indexed.changed_at.filter(|_| indexed.mod_revision == view.meta.mod_revision)
     }
 }
 
-fn merged(query: &MergeQuery) -> Result<Merged, CoreError> {
+fn merge_texts(query: &MergeQuery) -> Result<MergeResult, CoreError> {
     let MergeQuery { base, mine, theirs } = query;
     for (field, text) in [("base", base), ("mine", mine), ("theirs", theirs)] {
-        if text.len() > MERGE_MAX {
+        if text.len() > MAX_MERGE_BYTES {
             return Err(Problem::field(field, "Cannot merge values larger than 1.5 MiB").into());
         }
     }
     let (text, conflicts) = merge(base, mine, theirs);
-    Ok(Merged { text, conflicts: u32::try_from(conflicts).unwrap_or(u32::MAX) })
+    Ok(MergeResult { text, conflicts: u32::try_from(conflicts).unwrap_or(u32::MAX) })
 }
 
 /// There is no such key, or was none at a revision. It is said at the field `key`, which tells it from a cluster that nobody knows or a
 /// snapshot that was closed.
-pub(super) fn missing(key: &Key, at: Option<Wide>) -> CoreError {
-    let told = match at {
+pub(super) fn key_not_found(key: &Key, revision: Option<JsonU64>) -> CoreError {
+    let message = match revision {
         None => format!("Key {key} not found"),
-        Some(at) => format!("Key {key} not found at revision {}", at.0),
+        Some(revision) => format!("Key {key} not found at revision {}", revision.0),
     };
-    Problem { kind: ProblemKind::NotFound, ..Problem::field("key", told) }.into()
+    Problem { kind: ProblemKind::NotFound, ..Problem::field("key", message) }.into()
 }
 
 pub(super) fn masked_problem() -> CoreError {
@@ -227,9 +228,9 @@ pub(super) fn masked_problem() -> CoreError {
         .into()
 }
 
-fn view_of(key: &Key, pair: &Pair, revision: i64, look: Look) -> ValueView {
-    let view = ValueView::masked(key.clone(), meta_of(pair), wide(revision));
-    if look.masked { view } else { forms::show(view, &pair.value, look.form, look.all) }
+fn view_of(key: &Key, pair: &Pair, revision: i64, options: DisplayOptions) -> ValueView {
+    let view = ValueView::masked(key.clone(), meta_of(pair), to_api_revision(revision));
+    if options.masked { view } else { forms::render(view, &pair.value, options.form, options.untruncated) }
 }
 
 #[cfg(test)]
@@ -238,42 +239,47 @@ mod tests {
     use quorate_domain::LeaseId;
 
     #[test]
-    fn a_masked_view_tells_the_size_and_nothing_of_the_value() {
+    fn masked_view_has_the_size_but_not_the_value() {
         let pair =
             Pair { key: b"a".to_vec(), value: b"hunter2".to_vec(), mod_revision: 7, lease: -1, ..Pair::default() };
-        let view = view_of(&Key::raw("a"), &pair, 9, Look { form: Some(Form::Hex), all: true, masked: true });
+        let view = view_of(
+            &Key::raw("a"),
+            &pair,
+            9,
+            DisplayOptions { form: Some(ValueFormat::Hex), untruncated: true, masked: true },
+        );
         assert!(view.masked && view.text.is_empty() && view.tree.is_empty() && view.forms.is_empty());
-        assert_eq!((view.meta.size, view.meta.lease), (Some(Wide(7)), Some(LeaseId(u64::MAX))));
+        assert_eq!((view.meta.size, view.meta.lease), (Some(JsonU64(7)), Some(LeaseId(u64::MAX))));
         assert!(!format!("{view:?}").contains("hunter2"));
     }
 
     #[test]
-    fn a_merge_leaves_the_markers_that_a_reader_of_it_looks_for() {
+    fn merge_conflict_uses_the_documented_markers() {
         let query = |base: &str, mine: &str, theirs: &str| MergeQuery {
             base: base.into(),
             mine: mine.into(),
             theirs: theirs.into(),
         };
-        let both = merged(&query("a\nb\nc\nd\n", "A\nb\nc\nd\n", "a\nb\nc\nD\n")).expect("merged");
-        assert_eq!((both.text.as_str(), both.conflicts), ("A\nb\nc\nD\n", 0));
-        let conflict = merged(&query("1", "2", "3")).expect("merged");
-        let lines = [Merged::BEGIN, "2", Merged::BETWEEN, "3", Merged::END];
+        let clean = merge_texts(&query("a\nb\nc\nd\n", "A\nb\nc\nd\n", "a\nb\nc\nD\n")).expect("merged");
+        assert_eq!((clean.text.as_str(), clean.conflicts), ("A\nb\nc\nD\n", 0));
+        let conflict = merge_texts(&query("1", "2", "3")).expect("merged");
+        let lines = [MergeResult::CONFLICT_START, "2", MergeResult::CONFLICT_SEPARATOR, "3", MergeResult::CONFLICT_END];
         assert_eq!((conflict.text.lines().collect::<Vec<_>>(), conflict.conflicts), (lines.to_vec(), 1));
     }
 
     #[test]
-    fn a_text_that_no_value_could_be_is_not_merged() {
-        let long = "x".repeat(MERGE_MAX);
+    fn rejects_merging_text_larger_than_a_value() {
+        let long = "x".repeat(MAX_MERGE_BYTES);
         let query = |theirs: String| MergeQuery { base: String::new(), mine: "x".into(), theirs };
-        assert_eq!(merged(&query(long.clone())).expect("as long as a value").conflicts, 1);
-        match merged(&query(long + "x")) {
+        assert_eq!(merge_texts(&query(long.clone())).expect("as long as a value").conflicts, 1);
+        match merge_texts(&query(long + "x")) {
             Err(CoreError::Problem(problem)) => assert!(problem.message_for("theirs").is_some(), "{problem}"),
             other => panic!("{:?}", other.map(|merged| merged.conflicts)),
         }
     }
 
     #[test]
-    fn a_key_that_was_not_there_is_told_with_its_revision() {
+    fn missing_key_error_names_the_revision() {
         let title = |error| match error {
             CoreError::Problem(problem) => {
                 assert_eq!(problem.message_for("key"), Some(problem.title.as_str()), "it is the key that is missing");
@@ -281,8 +287,8 @@ mod tests {
             }
             other => panic!("{other:?}"),
         };
-        let (kind, told) = title(missing(&Key(b"a\xff".to_vec()), Some(Wide(5))));
-        assert_eq!((kind, told.as_str()), (ProblemKind::NotFound, "Key a\\xff not found at revision 5"));
-        assert_eq!(title(missing(&Key::raw("a"), None)).1, "Key a not found");
+        let (kind, message) = title(key_not_found(&Key(b"a\xff".to_vec()), Some(JsonU64(5))));
+        assert_eq!((kind, message.as_str()), (ProblemKind::NotFound, "Key a\\xff not found at revision 5"));
+        assert_eq!(title(key_not_found(&Key::raw("a"), None)).1, "Key a not found");
     }
 }

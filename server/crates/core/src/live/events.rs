@@ -1,7 +1,7 @@
 //! What happened between two views. Invariant: pure, and silent about what is not known: a member that was never asked
 //! is neither lost nor back, and a console that sees nobody does not claim that the leader is gone.
 
-use super::assemble::{NOT_ASKED, leader, name_of};
+use super::assemble::{NOT_POLLED, leader, name_of};
 use quorate_domain::{
     MemberId,
     cluster::{ClusterEventKind, ClusterView, MemberRole, MemberView, Reachability},
@@ -17,22 +17,22 @@ pub struct NewEvent {
 }
 
 /// What happened from `previous` to `next`, causes before consequences.
-pub fn events(previous: &ClusterView, next: &ClusterView) -> Vec<NewEvent> {
-    if !tells_something(previous) {
+pub fn events_between(previous: &ClusterView, next: &ClusterView) -> Vec<NewEvent> {
+    if !has_polled_members(previous) {
         return Vec::new();
     }
-    let mut happened = Vec::new();
-    membership(previous, next, &mut happened);
-    reachability(previous, next, &mut happened);
-    leadership(previous, next, &mut happened);
-    quorum(previous, next, &mut happened);
-    alarms(previous, next, &mut happened);
-    happened
+    let mut events = Vec::new();
+    push_membership_events(previous, next, &mut events);
+    push_reachability_events(previous, next, &mut events);
+    push_leadership_events(previous, next, &mut events);
+    push_quorum_events(previous, next, &mut events);
+    push_alarm_events(previous, next, &mut events);
+    events
 }
 
 /// Whether anybody was asked for this view. Nobody was right after the start, and when a restore or a rescue gave the cluster new members.
-pub(super) fn tells_something(view: &ClusterView) -> bool {
-    view.members.iter().any(asked)
+pub(super) fn has_polled_members(view: &ClusterView) -> bool {
+    view.members.iter().any(was_polled)
 }
 
 /// Whether `next` names a new leader in the term of the previous leader. etcd reports the term of the last applied
@@ -43,15 +43,15 @@ pub(super) fn term_lags(previous: &ClusterView, next: &ClusterView) -> bool {
         && leaders.is_some_and(|((old, old_term), (id, term))| term == old_term && old != id)
 }
 
-fn push(happened: &mut Vec<NewEvent>, kind: ClusterEventKind, text: String) {
-    happened.push(NewEvent { kind, text });
+fn push(events: &mut Vec<NewEvent>, kind: ClusterEventKind, text: String) {
+    events.push(NewEvent { kind, text });
 }
 
-fn asked(member: &MemberView) -> bool {
-    !matches!(&member.reachability, Reachability::Unreachable { reason, .. } if reason == NOT_ASKED)
+fn was_polled(member: &MemberView) -> bool {
+    !matches!(&member.reachability, Reachability::Unreachable { reason, .. } if reason == NOT_POLLED)
 }
 
-fn somebody_answers(view: &ClusterView) -> bool {
+fn any_member_reachable(view: &ClusterView) -> bool {
     view.members.iter().any(|m| m.reachability == Reachability::Answering)
 }
 
@@ -59,102 +59,103 @@ fn find(view: &ClusterView, id: MemberId) -> Option<&MemberView> {
     view.members.iter().find(|m| m.id == id)
 }
 
-fn title(member: &MemberView) -> String {
+fn display_name(member: &MemberView) -> String {
     if member.name.is_empty() { member.id.to_string() } else { member.name.clone() }
 }
 
-fn membership(previous: &ClusterView, next: &ClusterView, happened: &mut Vec<NewEvent>) {
+fn push_membership_events(previous: &ClusterView, next: &ClusterView, events: &mut Vec<NewEvent>) {
     // Before the first member list the members are the recorded ones: correcting a record is no event.
     if previous.cluster_id_hex.is_none() || previous.cluster_id_hex != next.cluster_id_hex {
         return;
     }
     for member in &next.members {
-        let name = title(member);
+        let name = display_name(member);
         match find(previous, member.id) {
             None => {
                 let role = if member.role == MemberRole::Learner { "learner" } else { "voter" };
-                push(happened, ClusterEventKind::MemberAdded, format!("{name} was added as a {role}"));
+                push(events, ClusterEventKind::MemberAdded, format!("{name} was added as a {role}"));
             }
             Some(before) if before.role == MemberRole::Learner && member.role == MemberRole::Voter => {
-                push(happened, ClusterEventKind::MemberPromoted, format!("{name} was promoted to voter"));
+                push(events, ClusterEventKind::MemberPromoted, format!("{name} was promoted to voter"));
             }
             Some(_) => {}
         }
     }
-    for gone in previous.members.iter().filter(|m| find(next, m.id).is_none()) {
-        push(happened, ClusterEventKind::MemberRemoved, format!("{} was removed", title(gone)));
+    for removed in previous.members.iter().filter(|m| find(next, m.id).is_none()) {
+        push(events, ClusterEventKind::MemberRemoved, format!("{} was removed", display_name(removed)));
     }
 }
 
-fn reachability(previous: &ClusterView, next: &ClusterView, happened: &mut Vec<NewEvent>) {
+fn push_reachability_events(previous: &ClusterView, next: &ClusterView, events: &mut Vec<NewEvent>) {
     for member in &next.members {
-        let Some(before) = find(previous, member.id).filter(|m| asked(m)) else { continue };
-        let name = title(member);
+        let Some(before) = find(previous, member.id).filter(|m| was_polled(m)) else { continue };
+        let name = display_name(member);
         match (&before.reachability, &member.reachability) {
             (Reachability::Answering, Reachability::Unreachable { reason, .. }) => {
-                push(happened, ClusterEventKind::MemberLost, format!("{name} became unreachable: {reason}"));
+                push(events, ClusterEventKind::MemberLost, format!("{name} became unreachable: {reason}"));
             }
             (Reachability::Unreachable { .. }, Reachability::Answering) => {
                 let again = if before.last_seen.is_some() { " again" } else { "" };
-                push(happened, ClusterEventKind::MemberBack, format!("{name} is reachable{again}"));
+                push(events, ClusterEventKind::MemberBack, format!("{name} is reachable{again}"));
             }
             _ => {}
         }
     }
 }
 
-fn leadership(previous: &ClusterView, next: &ClusterView, happened: &mut Vec<NewEvent>) {
+fn push_leadership_events(previous: &ClusterView, next: &ClusterView, events: &mut Vec<NewEvent>) {
     let Some((id, term)) = leader(&next.members) else {
-        if let Some(old) = previous.leader.filter(|_| somebody_answers(next)) {
+        if let Some(old) = previous.leader.filter(|_| any_member_reachable(next)) {
             let name = name_of(&previous.members, old);
-            push(happened, ClusterEventKind::LeaderLost, format!("No leader; the previous leader was {name}"));
+            push(events, ClusterEventKind::LeaderLost, format!("No leader; the previous leader was {name}"));
         }
         return;
     };
-    let lost = previous.leader.is_none() && somebody_answers(previous);
-    let elsewhere = matches!((&previous.cluster_id_hex, &next.cluster_id_hex), (Some(a), Some(b)) if a != b);
-    let known = if elsewhere { None } else { last_leader(previous) };
-    let news = match known {
+    let was_leaderless = previous.leader.is_none() && any_member_reachable(previous);
+    let cluster_id_changed = matches!((&previous.cluster_id_hex, &next.cluster_id_hex), (Some(a), Some(b)) if a != b);
+    let last_known = if cluster_id_changed { None } else { last_leader(previous) };
+    let is_new_leader = match last_known {
         Some((old, old_term)) => term > old_term || (term == old_term && old != id),
         None => true,
     };
-    if lost || news {
-        let again = if known.is_some_and(|(old, _)| old == id) { " again" } else { "" };
+    if was_leaderless || is_new_leader {
+        let again = if last_known.is_some_and(|(old, _)| old == id) { " again" } else { "" };
         let name = name_of(&next.members, id);
-        push(happened, ClusterEventKind::LeaderChanged, format!("{name} was elected leader{again} (term {term})"));
+        push(events, ClusterEventKind::LeaderChanged, format!("{name} was elected leader{again} (term {term})"));
     }
 }
 
 /// What the console knew last: who led, or else the newest leader that any member told of before it fell silent.
 fn last_leader(view: &ClusterView) -> Option<(MemberId, u64)> {
-    let told = view.members.iter().filter_map(|m| m.status.as_ref());
-    let newest = || told.filter_map(|s| s.leader.map(|id| (id, s.raft_term.0))).max_by_key(|&(id, term)| (term, id));
+    let statuses = view.members.iter().filter_map(|m| m.status.as_ref());
+    let newest =
+        || statuses.filter_map(|s| s.leader.map(|id| (id, s.raft_term.0))).max_by_key(|&(id, term)| (term, id));
     leader(&view.members).or_else(newest)
 }
 
-fn quorum(previous: &ClusterView, next: &ClusterView, happened: &mut Vec<NewEvent>) {
-    let t = next.tolerance;
+fn push_quorum_events(previous: &ClusterView, next: &ClusterView, events: &mut Vec<NewEvent>) {
+    let tolerance = next.tolerance;
     match (previous.no_quorum_since, next.no_quorum_since) {
         (None, Some(_)) => {
-            push(happened, ClusterEventKind::QuorumLost, format!("No quorum: {}", next.reachable_text()));
+            push(events, ClusterEventKind::QuorumLost, format!("No quorum: {}", next.reachable_text()));
         }
         (Some(_), None) => {
             push(
-                happened,
+                events,
                 ClusterEventKind::QuorumBack,
-                format!("Quorum restored: {} of {} voters", t.healthy, t.voters),
+                format!("Quorum restored: {} of {} voters", tolerance.healthy, tolerance.voters),
             );
         }
         _ => {}
     }
 }
 
-fn alarms(previous: &ClusterView, next: &ClusterView, happened: &mut Vec<NewEvent>) {
+fn push_alarm_events(previous: &ClusterView, next: &ClusterView, events: &mut Vec<NewEvent>) {
     for raised in next.alarms.iter().filter(|a| !previous.alarms.contains(a)) {
-        push(happened, ClusterEventKind::AlarmRaised, format!("Alarm: {raised}"));
+        push(events, ClusterEventKind::AlarmRaised, format!("Alarm: {raised}"));
     }
     for cleared in previous.alarms.iter().filter(|a| !next.alarms.contains(a)) {
-        push(happened, ClusterEventKind::AlarmCleared, format!("Alarm cleared: {cleared}"));
+        push(events, ClusterEventKind::AlarmCleared, format!("Alarm cleared: {cleared}"));
     }
 }
 

@@ -1,7 +1,7 @@
 //! The way to one member, kept open between ticks. Invariant: at most one way is being opened at a time, and opening it
 //! goes on when a tick's deadline passes, so that a slow tunnel is ready for a later tick instead of never.
 
-use super::{Endpoints, MemberAddress};
+use super::{EndpointResolver, MemberAddress};
 use async_trait::async_trait;
 use futures::{
     FutureExt,
@@ -18,43 +18,43 @@ use tokio::time::{Instant, timeout};
 /// How often a new connection is tested. An open one survives expired certificates and new firewall rules.
 const PROBE_INTERVAL: Duration = Duration::from_secs(15);
 
-type Opening = Shared<BoxFuture<'static, Result<MemberClient, String>>>;
+type SharedConnect = Shared<BoxFuture<'static, Result<MemberClient, String>>>;
 
-pub(super) struct Link {
+pub(super) struct MemberLink {
     pub address: MemberAddress,
     record: Arc<ClusterRecord>,
-    endpoints: Arc<dyn Endpoints>,
-    opening: Mutex<Option<Opening>>,
-    probed: Mutex<Instant>,
+    endpoints: Arc<dyn EndpointResolver>,
+    connection: Mutex<Option<SharedConnect>>,
+    last_probe: Mutex<Instant>,
 }
 
-impl Link {
-    pub fn new(address: MemberAddress, record: Arc<ClusterRecord>, endpoints: Arc<dyn Endpoints>) -> Self {
-        Self { address, record, endpoints, opening: Mutex::default(), probed: Mutex::new(Instant::now()) }
+impl MemberLink {
+    pub fn new(address: MemberAddress, record: Arc<ClusterRecord>, endpoints: Arc<dyn EndpointResolver>) -> Self {
+        Self { address, record, endpoints, connection: Mutex::default(), last_probe: Mutex::new(Instant::now()) }
     }
 
     /// The member's status; the deadline holds for the way there and the answer together. Where etcd asks for users, a learner logs nobody
     /// in, and `voter` does.
     pub async fn status(&self, deadline: Duration, voter: Option<Arc<Self>>) -> Result<StatusReply, String> {
-        self.ask(deadline, async |client| {
-            let answer = client.status_without_quorum(deadline).await;
-            if answer.is_ok() {
+        self.request(deadline, async |client| {
+            let result = client.status_without_quorum(deadline).await;
+            if result.is_ok() {
                 self.probe_if_due(&client);
             }
-            let refused = answer.as_ref().is_err_and(EtcdError::is_for_voters);
-            let Some(voter) = voter.filter(|_| refused) else { return answer };
-            match voter.open().await {
-                Ok(voter) => client.status_by(&voter, deadline).await,
-                Err(_) => answer,
+            let needs_voter = result.as_ref().is_err_and(EtcdError::is_unsupported_by_learner);
+            let Some(voter) = voter.filter(|_| needs_voter) else { return result };
+            match voter.connect().await {
+                Ok(voter) => client.learner_status(&voter, deadline).await,
+                Err(_) => result,
             }
         })
         .await
     }
 
     fn probe_if_due(&self, client: &MemberClient) {
-        let mut probed = self.probed.lock().unwrap_or_else(PoisonError::into_inner);
-        if probed.elapsed() >= PROBE_INTERVAL {
-            *probed = Instant::now();
+        let mut last_probe = self.last_probe.lock().unwrap_or_else(PoisonError::into_inner);
+        if last_probe.elapsed() >= PROBE_INTERVAL {
+            *last_probe = Instant::now();
             let client = client.clone();
             tokio::spawn(async move { client.probe_new_connection().await });
         }
@@ -62,45 +62,45 @@ impl Link {
 
     /// The member's own list.
     pub async fn members(&self, deadline: Duration) -> Result<MemberList, String> {
-        self.ask(deadline, async |client| client.members(Consistency::Serializable, deadline).await).await
+        self.request(deadline, async |client| client.members(Consistency::Serializable, deadline).await).await
     }
 
     /// The member's `/metrics`. Whoever does not answer that is no reason to leave the way that its status comes by.
     pub async fn metrics(&self, deadline: Duration) -> Result<String, String> {
-        let way = self.open();
-        let ask = async { way.await?.metrics(deadline).await.map_err(|e| e.to_string()) };
-        timeout(deadline, ask).await.unwrap_or_else(|_| Err(EtcdError::Deadline { deadline }.to_string()))
+        let connecting = self.connect();
+        let request = async { connecting.await?.metrics(deadline).await.map_err(|e| e.to_string()) };
+        timeout(deadline, request).await.unwrap_or_else(|_| Err(EtcdError::Deadline { deadline }.to_string()))
     }
 
-    async fn ask<T>(
+    async fn request<T>(
         &self,
         deadline: Duration,
         call: impl AsyncFnOnce(MemberClient) -> Result<T, EtcdError>,
     ) -> Result<T, String> {
-        let opening = self.open();
-        let way = opening.clone();
-        let answer = timeout(deadline, async {
-            let client = way.await.map_err(|reason| (reason, true))?;
-            call(client).await.map_err(|e| (e.to_string(), e.is_silence()))
+        let connection = self.connect();
+        let connecting = connection.clone();
+        let result = timeout(deadline, async {
+            let client = connecting.await.map_err(|reason| (reason, true))?;
+            call(client).await.map_err(|e| (e.to_string(), e.is_unresponsive()))
         })
         .await;
-        match answer {
+        match result {
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err((reason, false))) => Err(reason),
             Ok(Err((reason, true))) => {
-                self.forget(&opening);
+                self.reset(&connection);
                 Err(reason)
             }
-            Err(_) if opening.peek().is_none() => Err("still connecting".to_owned()),
+            Err(_) if connection.peek().is_none() => Err("still connecting".to_owned()),
             Err(_) => {
-                self.forget(&opening);
+                self.reset(&connection);
                 Err(EtcdError::Deadline { deadline }.to_string())
             }
         }
     }
 
-    fn open(&self) -> Opening {
-        let mut slot = self.opening.lock().unwrap_or_else(PoisonError::into_inner);
+    fn connect(&self) -> SharedConnect {
+        let mut slot = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
         slot.get_or_insert_with(|| {
             let (endpoints, record, address) = (self.endpoints.clone(), self.record.clone(), self.address.clone());
             let task = tokio::spawn(async move {
@@ -114,9 +114,9 @@ impl Link {
     }
 
     /// The next ask opens a new way, unless another one did already.
-    fn forget(&self, used: &Opening) {
-        let mut slot = self.opening.lock().unwrap_or_else(PoisonError::into_inner);
-        if slot.as_ref().is_some_and(|now| now.ptr_eq(used)) {
+    fn reset(&self, used: &SharedConnect) {
+        let mut slot = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        if slot.as_ref().is_some_and(|current| current.ptr_eq(used)) {
             *slot = None;
         }
     }
@@ -127,7 +127,7 @@ impl Link {
 pub struct DirectEndpoints;
 
 #[async_trait]
-impl Endpoints for DirectEndpoints {
+impl EndpointResolver for DirectEndpoints {
     async fn endpoint(&self, cluster: &ClusterRecord, member: &MemberAddress) -> Result<MemberEndpoint, String> {
         let recorded = cluster.members.iter().find(|m| match &member.host {
             Some(host) => m.host.as_ref() == Some(host) && m.name == member.name,

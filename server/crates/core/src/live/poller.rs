@@ -7,13 +7,16 @@ mod metrics;
 mod tests;
 
 use super::{
-    Endpoints, MemberAddress,
-    assemble::{Answer, Known, Lead, NOT_ASKED, Scene, Seat, assemble, leader},
-    events::{events, tells_something, term_lags},
+    EndpointResolver, MemberAddress,
+    assemble::{KnownMember, Leadership, NOT_POLLED, PolledMember, StatusProbe, ViewContext, assemble, leader},
+    events::{events_between, has_polled_members, term_lags},
     hub::Hub,
-    link::Link,
-    pace::{IDLE, LARGE_FLEET, WATCHED, due, list_age, shared_tick, tick},
-    recorder::Batch,
+    link::MemberLink,
+    poll_schedule::{
+        IDLE_INTERVAL, LARGE_FLEET, WATCHED_INTERVAL, max_member_list_age, next_poll_at, poll_interval,
+        throttled_interval,
+    },
+    recorder::EventBatch,
     sampler::Sampler,
 };
 use crate::clock::Clock;
@@ -35,17 +38,17 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// What one member may take to answer.
-const DEADLINE: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// What a view waits for members that are expected to answer.
-const PATIENCE: Duration = Duration::from_millis(200);
+const RESPONSE_WAIT: Duration = Duration::from_millis(200);
 /// The first view after the start waits for everybody, so that the merely slow are not called lost.
-const FIRST_PATIENCE: Duration = Duration::from_millis(1_100);
+const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(1_100);
 /// How long events wait for the term of a new leader. A manually restored cluster can keep the previous term.
-const TERM_PATIENCE: Duration = Duration::from_secs(2);
+const TERM_WAIT: Duration = Duration::from_secs(2);
 
 /// What others tell about a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Inputs {
+pub(super) struct PollerInputs {
     /// Where the members are expected, once that has changed since the poller began.
     pub record: Option<Arc<ClusterRecord>>,
     pub units: BTreeMap<HostId, UnitState>,
@@ -67,36 +70,36 @@ pub(super) struct Poller {
     record: Arc<ClusterRecord>,
     hub: Arc<Hub>,
     clock: Arc<dyn Clock>,
-    endpoints: Arc<dyn Endpoints>,
-    recorder: mpsc::UnboundedSender<Batch>,
-    inputs: watch::Receiver<Inputs>,
+    endpoints: Arc<dyn EndpointResolver>,
+    recorder: mpsc::UnboundedSender<EventBatch>,
+    inputs: watch::Receiver<PollerInputs>,
     watchers: watch::Receiver<usize>,
     watched: bool,
-    hurried: Option<Arc<()>>,
-    lines: Vec<Line>,
-    next_line: u64,
+    fast_poll_token: Option<Arc<()>>,
+    slots: Vec<MemberSlot>,
+    next_slot_number: u64,
     reconnects: u64,
-    asks: JoinSet<Reply>,
-    list: ListState,
+    in_flight: JoinSet<PollResult>,
+    list: MemberListState,
     previous: Option<Arc<ClusterView>>,
     /// The last view that told something: what happened is reckoned from there.
-    telling: Option<Arc<ClusterView>>,
+    event_baseline: Option<Arc<ClusterView>>,
     /// Since when the views name a new leader in the previous leader's term.
     term_lags_since: Option<Instant>,
     leaderless_since: Option<Timestamp>,
-    lead: Option<Lead>,
+    leadership: Option<Leadership>,
     /// Views in a row in which nobody answered.
-    dead_views: u32,
+    unreachable_views: u32,
     sampler: Sampler,
     /// When the members' metrics are read next, and the interval that follows; none before the first poll.
     next_scrape: Option<(Instant, Duration)>,
 }
 
 /// A member, the way to it, and the ask under way.
-struct Line {
+struct MemberSlot {
     number: u64,
-    seat: Seat,
-    link: Arc<Link>,
+    member: PolledMember,
+    link: Arc<MemberLink>,
     /// An ask is under way.
     pending: bool,
     /// It answered before that ask.
@@ -106,18 +109,18 @@ struct Line {
 }
 
 #[derive(Default)]
-struct ListState {
+struct MemberListState {
     cluster_id: Option<u64>,
-    asked: Option<Instant>,
+    requested_at: Option<Instant>,
     pending: bool,
     /// Applied index of the member whose list was adopted: an older list is not taken over a newer one.
     applied: u64,
     /// Something does not fit the list that is known.
-    doubted: bool,
+    stale: bool,
 }
 
-enum Reply {
-    Status { line: u64, answer: Answer },
+enum PollResult {
+    Status { slot: u64, probe: StatusProbe },
     Members { applied: u64, list: Result<MemberList, String> },
 }
 
@@ -126,14 +129,14 @@ impl Poller {
         record: ClusterRecord,
         hub: Arc<Hub>,
         clock: Arc<dyn Clock>,
-        endpoints: Arc<dyn Endpoints>,
-        recorder: mpsc::UnboundedSender<Batch>,
-        inputs: watch::Receiver<Inputs>,
+        endpoints: Arc<dyn EndpointResolver>,
+        recorder: mpsc::UnboundedSender<EventBatch>,
+        inputs: watch::Receiver<PollerInputs>,
     ) -> Self {
         let record = Arc::new(record);
         let previous = hub.view(&record.id);
         let (watchers, sampler) = (hub.watchers(), hub.sampler(&record.id).unwrap_or_default());
-        let mut new = Self {
+        let mut poller = Self {
             record: record.clone(),
             hub,
             clock,
@@ -142,23 +145,24 @@ impl Poller {
             inputs,
             watchers,
             watched: false,
-            hurried: None,
-            lines: Vec::new(),
-            next_line: 0,
+            fast_poll_token: None,
+            slots: Vec::new(),
+            next_slot_number: 0,
             reconnects: 0,
-            asks: JoinSet::new(),
-            list: ListState::default(),
-            telling: previous.clone(),
+            in_flight: JoinSet::new(),
+            list: MemberListState::default(),
+            event_baseline: previous.clone(),
             term_lags_since: None,
             previous,
             leaderless_since: None,
-            lead: None,
-            dead_views: 0,
+            leadership: None,
+            unreachable_views: 0,
             sampler,
             next_scrape: None,
         };
-        new.lines = record.members.iter().map(|m| new.line(Known::recorded(m, &record.token))).collect();
-        new
+        poller.slots =
+            record.members.iter().map(|m| poller.new_slot(KnownMember::from_record(m, &record.token))).collect();
+        poller
     }
 
     /// Polls from after `delay` until `stop`; asks under way are given up then.
@@ -171,19 +175,19 @@ impl Poller {
         if !delay.is_zero() && stop.run_until_cancelled(sleep(delay)).await.is_none() {
             return;
         }
-        let mut patience = FIRST_PATIENCE;
+        let mut response_wait = FIRST_RESPONSE_WAIT;
         loop {
-            let began = Instant::now();
-            self.ask_all();
-            if stop.run_until_cancelled(self.collect(began + patience)).await.is_none() {
+            let started = Instant::now();
+            self.send_status_requests();
+            if stop.run_until_cancelled(self.collect_responses(started + response_wait)).await.is_none() {
                 return;
             }
-            patience = PATIENCE;
+            response_wait = RESPONSE_WAIT;
             let tick = self.publish();
-            self.ask_for_list();
+            self.request_member_list();
             self.scrape_if_due();
-            let until = due(&self.record.id, began, tick);
-            if stop.run_until_cancelled(self.rest(until, &mut requests)).await.is_none() {
+            let until = next_poll_at(&self.record.id, started, tick);
+            if stop.run_until_cancelled(self.wait_for_next_tick(until, &mut requests)).await.is_none() {
                 return;
             }
         }
@@ -193,15 +197,15 @@ impl Poller {
     async fn synchronize(&mut self) {
         // Applies a new record before its members are asked.
         self.publish();
-        self.asks = JoinSet::new();
+        self.in_flight = JoinSet::new();
         self.list.pending = false;
-        self.lines.iter_mut().for_each(|line| line.pending = false);
+        self.slots.iter_mut().for_each(|slot| slot.pending = false);
         self.poll_all().await;
-        self.list.asked = None;
-        self.ask_for_list();
+        self.list.requested_at = None;
+        self.request_member_list();
         let mut changed = false;
-        while let Some(reply) = self.asks.join_next().await {
-            changed |= self.take(reply);
+        while let Some(reply) = self.in_flight.join_next().await {
+            changed |= self.handle_result(reply);
         }
         if changed {
             self.poll_all().await;
@@ -210,44 +214,45 @@ impl Poller {
 
     /// Asks all members and waits for each, also for those that were silent before.
     async fn poll_all(&mut self) {
-        self.ask_all();
-        while let Some(reply) = self.asks.join_next().await {
-            self.take(reply);
+        self.send_status_requests();
+        while let Some(reply) = self.in_flight.join_next().await {
+            self.handle_result(reply);
         }
         self.publish();
     }
 
-    fn ask_all(&mut self) {
-        let voter = self.voter();
-        for line in self.lines.iter_mut().filter(|l| !l.pending) {
-            line.pending = true;
-            let before = self.previous.as_ref().and_then(|p| p.members.iter().find(|m| m.id == line.seat.known.id));
-            line.expected = before.is_none_or(|m| match &m.reachability {
+    fn send_status_requests(&mut self) {
+        let voter = self.voter_link();
+        for slot in self.slots.iter_mut().filter(|l| !l.pending) {
+            slot.pending = true;
+            let before = self.previous.as_ref().and_then(|p| p.members.iter().find(|m| m.id == slot.member.config.id));
+            slot.expected = before.is_none_or(|m| match &m.reachability {
                 Reachability::Answering => true,
-                Reachability::Unreachable { reason, .. } => reason == NOT_ASKED,
+                Reachability::Unreachable { reason, .. } => reason == NOT_POLLED,
             });
-            line.awaited = line.expected;
-            let (number, link, clock) = (line.number, line.link.clone(), self.clock.clone());
+            slot.awaited = slot.expected;
+            let (number, link, clock) = (slot.number, slot.link.clone(), self.clock.clone());
             let voter = voter.clone().filter(|voter| !Arc::ptr_eq(voter, &link));
-            self.asks.spawn(async move {
-                let asked_at = clock.now();
-                let outcome = link.status(DEADLINE, voter).await;
-                Reply::Status { line: number, answer: Answer { asked_at, at: clock.now(), outcome } }
+            self.in_flight.spawn(async move {
+                let sent_at = clock.now();
+                let outcome = link.status(REQUEST_TIMEOUT, voter).await;
+                PollResult::Status { slot: number, probe: StatusProbe { sent_at, finished_at: clock.now(), outcome } }
             });
         }
     }
 
     /// The way to the leader of the last view, or else to any voter.
-    fn voter(&self) -> Option<Arc<Link>> {
+    fn voter_link(&self) -> Option<Arc<MemberLink>> {
         let leader = self.previous.as_ref().and_then(|view| view.leader);
-        let voters = self.lines.iter().filter(|line| line.seat.known.role == MemberRole::Voter);
-        voters.max_by_key(|line| Some(line.seat.known.id) == leader).map(|line| line.link.clone())
+        let voters = self.slots.iter().filter(|slot| slot.member.config.role == MemberRole::Voter);
+        voters.max_by_key(|slot| Some(slot.member.config.id) == leader).map(|slot| slot.link.clone())
     }
 
     /// Asks for the member list if it is time: the leader if it answers, or else whoever has applied most.
-    fn ask_for_list(&mut self) {
-        let fresh = self.list.asked.is_some_and(|at| at.elapsed() < list_age(self.hub.clusters()));
-        if self.list.pending || (fresh && !self.list.doubted) {
+    fn request_member_list(&mut self) {
+        let fresh =
+            self.list.requested_at.is_some_and(|at| at.elapsed() < max_member_list_age(self.hub.cluster_count()));
+        if self.list.pending || (fresh && !self.list.stale) {
             return;
         }
         let Some(view) = &self.previous else { return };
@@ -258,49 +263,49 @@ impl Poller {
             Some((Some(m.id) == view.leader, status.raft_applied.0, m.id))
         });
         let Some((_, applied, id)) = followers.max() else { return };
-        let Some(line) = self.lines.iter().find(|l| l.seat.known.id == id) else { return };
-        let link = line.link.clone();
+        let Some(slot) = self.slots.iter().find(|l| l.member.config.id == id) else { return };
+        let link = slot.link.clone();
         self.list.pending = true;
-        self.list.asked = Some(Instant::now());
-        self.asks.spawn(async move { Reply::Members { applied, list: link.members(DEADLINE).await } });
+        self.list.requested_at = Some(Instant::now());
+        self.in_flight.spawn(async move { PollResult::Members { applied, list: link.members(REQUEST_TIMEOUT).await } });
     }
 
     /// Takes answers until everybody answered whom this view waits for, at most until `by`.
-    async fn collect(&mut self, by: Instant) {
-        while self.lines.iter().any(|l| l.pending && l.awaited) {
+    async fn collect_responses(&mut self, deadline: Instant) {
+        while self.slots.iter().any(|l| l.pending && l.awaited) {
             tokio::select! {
                 biased;
-                Some(reply) = self.asks.join_next() => { self.take(reply); }
-                () = sleep_until(by) => return,
+                Some(reply) = self.in_flight.join_next() => { self.handle_result(reply); }
+                () = sleep_until(deadline) => return,
             }
         }
         // What has come meanwhile from those nobody waits for.
-        while let Some(reply) = self.asks.try_join_next() {
-            self.take(reply);
+        while let Some(reply) = self.in_flight.try_join_next() {
+            self.handle_result(reply);
         }
     }
 
     /// Takes late answers until the next tick is due, or something asks for it earlier.
-    async fn rest(&mut self, until: Instant, requests: &mut mpsc::UnboundedReceiver<Refresh>) {
+    async fn wait_for_next_tick(&mut self, until: Instant, requests: &mut mpsc::UnboundedReceiver<Refresh>) {
         loop {
             tokio::select! {
                 biased;
-                Some(reply) = self.asks.join_next() => {
-                    if self.take(reply) {
+                Some(reply) = self.in_flight.join_next() => {
+                    if self.handle_result(reply) {
                         return;
                     }
                 }
                 Ok(()) = self.inputs.changed() => { self.publish(); }
                 // Somebody begins to watch: what they see must not be five seconds old.
                 Ok(()) = self.watchers.changed() => {
-                    let before = self.watched;
+                    let was_watched = self.watched;
                     self.watched = self.is_watched();
-                    if self.watched && !before {
+                    if self.watched && !was_watched {
                         return;
                     }
                 }
                 Some(request) = requests.recv() => {
-                    self.list.asked = None;
+                    self.list.requested_at = None;
                     let Refresh::Wait(done) = request else { return };
                     self.synchronize().await;
                     // The caller may have given up.
@@ -313,84 +318,88 @@ impl Poller {
     }
 
     /// Whether the members are others now, so that they are to be asked at once.
-    fn take(&mut self, reply: Result<Reply, JoinError>) -> bool {
+    fn handle_result(&mut self, reply: Result<PollResult, JoinError>) -> bool {
         match reply {
-            Ok(Reply::Status { line, answer }) => self.take_status(line, answer),
-            Ok(Reply::Members { applied, list }) => {
+            Ok(PollResult::Status { slot, probe }) => self.handle_status(slot, probe),
+            Ok(PollResult::Members { applied, list }) => {
                 self.list.pending = false;
                 match list {
-                    Ok(list) => return self.adopt(applied, list),
+                    Ok(list) => return self.adopt_member_list(applied, list),
                     Err(reason) => tracing::debug!(cluster = %self.record.id, %reason, "cannot read the member list"),
                 }
             }
             // Only a panic in the ask; the member is asked again.
             Err(e) => {
                 tracing::error!(cluster = %self.record.id, error = %e, "a polling task failed");
-                self.lines.iter_mut().for_each(|l| l.pending = false);
+                self.slots.iter_mut().for_each(|l| l.pending = false);
                 self.list.pending = false;
             }
         }
         false
     }
 
-    fn take_status(&mut self, number: u64, answer: Answer) {
+    fn handle_status(&mut self, number: u64, probe: StatusProbe) {
         let confirmed = self.list.cluster_id.is_some();
-        let taken: Vec<MemberId> = self.lines.iter().map(|l| l.seat.known.id).collect();
-        let Some(line) = self.lines.iter_mut().find(|l| l.number == number) else { return };
-        line.pending = false;
-        if let Ok(reply) = &answer.outcome {
-            self.list.doubted |= !fits(&line.seat.known, reply, self.list.cluster_id, &taken);
+        let known_ids: Vec<MemberId> = self.slots.iter().map(|l| l.member.config.id).collect();
+        let Some(slot) = self.slots.iter_mut().find(|l| l.number == number) else { return };
+        slot.pending = false;
+        if let Ok(reply) = &probe.outcome {
+            self.list.stale |= !matches_member_list(&slot.member.config, reply, self.list.cluster_id, &known_ids);
             // Until a list is adopted, the record tells where a member is, and the member who it is.
-            if !confirmed && !taken.contains(&reply.member_id) {
-                line.seat.known.id = reply.member_id;
+            if !confirmed && !known_ids.contains(&reply.member_id) {
+                slot.member.config.id = reply.member_id;
             }
         }
-        line.seat.answer = Some(answer);
+        slot.member.probe = Some(probe);
     }
 
     /// Makes `list` the members of this cluster, unless what is known is newer; whether that changed anything.
-    fn adopt(&mut self, applied: u64, list: MemberList) -> bool {
+    fn adopt_member_list(&mut self, applied: u64, list: MemberList) -> bool {
         let same_cluster = self.list.cluster_id == Some(list.cluster_id);
         if list.members.is_empty() || (same_cluster && applied < self.list.applied) {
             return false;
         }
-        let before: Vec<Known> = self.lines.iter().map(|l| l.seat.known.clone()).collect();
+        let before: Vec<KnownMember> = self.slots.iter().map(|l| l.member.config.clone()).collect();
         self.list.cluster_id = Some(list.cluster_id);
         self.list.applied = applied;
-        self.list.doubted = false;
-        let mut old = std::mem::take(&mut self.lines);
+        self.list.stale = false;
+        let mut old = std::mem::take(&mut self.slots);
         for member in &list.members {
-            let known = Known::listed(member, &self.record);
-            let kept = old.iter().position(|l| l.seat.known.id == known.id).map(|at| old.swap_remove(at));
-            let line = match kept {
-                Some(line) if line.link.address == address(&known) => {
-                    Line { seat: Seat { known, answer: line.seat.answer }, ..line }
+            let config = KnownMember::from_member_list(member, &self.record);
+            let existing = old.iter().position(|l| l.member.config.id == config.id).map(|index| old.swap_remove(index));
+            let slot = match existing {
+                Some(slot) if slot.link.address == address(&config) => {
+                    MemberSlot { member: PolledMember { config, probe: slot.member.probe }, ..slot }
                 }
-                _ => self.line(known),
+                _ => self.new_slot(config),
             };
-            self.lines.push(line);
+            self.slots.push(slot);
         }
-        !same_cluster || !self.lines.iter().map(|l| &l.seat.known).eq(&before)
+        !same_cluster || !self.slots.iter().map(|l| &l.member.config).eq(&before)
     }
 
     /// A member that got another client URL is asked there from now on: one alone could not tell so itself, since nobody hears
     /// it where it was. What its list says of it counts as soon as that is read.
-    fn follow_record(&mut self) {
-        for at in 0..self.lines.len() {
-            let seat = &self.lines[at].seat;
-            let here = |m: &&ClusterMemberRecord| m.host == seat.known.host && m.name == seat.known.name;
-            let recorded = self.record.members.iter().find(here).map(|m| m.client_url.clone());
-            let Some(url) = recorded.filter(|url| !seat.known.client_urls.contains(url)) else { continue };
-            let moved = Seat { known: Known { client_urls: vec![url], ..seat.known.clone() }, ..seat.clone() };
-            self.lines[at] = Line { seat: moved.clone(), ..self.line(moved.known) };
+    fn apply_recorded_client_urls(&mut self) {
+        for index in 0..self.slots.len() {
+            let member = &self.slots[index].member;
+            let is_same_member =
+                |m: &&ClusterMemberRecord| m.host == member.config.host && m.name == member.config.name;
+            let recorded = self.record.members.iter().find(is_same_member).map(|m| m.client_url.clone());
+            let Some(url) = recorded.filter(|url| !member.config.client_urls.contains(url)) else { continue };
+            let moved = PolledMember {
+                config: KnownMember { client_urls: vec![url], ..member.config.clone() },
+                ..member.clone()
+            };
+            self.slots[index] = MemberSlot { member: moved.clone(), ..self.new_slot(moved.config) };
         }
     }
 
-    fn line(&mut self, known: Known) -> Line {
-        self.next_line += 1;
-        let link = Arc::new(Link::new(address(&known), self.record.clone(), self.endpoints.clone()));
-        let seat = Seat { known, answer: None };
-        Line { number: self.next_line, seat, link, pending: false, expected: false, awaited: false }
+    fn new_slot(&mut self, config: KnownMember) -> MemberSlot {
+        self.next_slot_number += 1;
+        let link = Arc::new(MemberLink::new(address(&config), self.record.clone(), self.endpoints.clone()));
+        let member = PolledMember { config, probe: None };
+        MemberSlot { number: self.next_slot_number, member, link, pending: false, expected: false, awaited: false }
     }
 
     /// Publishes the next view and hands over what happened; when the next tick is due after this one.
@@ -398,101 +407,116 @@ impl Poller {
         let inputs = self.inputs.borrow_and_update().clone();
         if let Some(record) = inputs.record.filter(|new| *new != self.record) {
             // Who is in the cluster stays the cluster's to say; the next list finds its members' hosts in the new record.
-            let begins_anew = record.token != self.record.token;
+            let token_changed = record.token != self.record.token;
             self.record = record;
-            self.list.asked = None;
-            if begins_anew {
+            self.list.requested_at = None;
+            if token_changed {
                 // Restored or rescued: whoever was in it before is not by that, and too few may be left to say so themselves.
                 let members = self.record.members.clone();
-                self.lines = members.iter().map(|m| self.line(Known::recorded(m, &self.record.token))).collect();
-                self.list = ListState { doubted: true, ..ListState::default() };
+                self.slots =
+                    members.iter().map(|m| self.new_slot(KnownMember::from_record(m, &self.record.token))).collect();
+                self.list = MemberListState { stale: true, ..MemberListState::default() };
             } else {
-                self.follow_record();
+                self.apply_recorded_client_urls();
             }
         }
         if std::mem::replace(&mut self.reconnects, inputs.reconnects) != inputs.reconnects {
-            for line in &mut self.lines {
-                let known = &mut line.seat.known;
-                let same = |m: &&ClusterMemberRecord| known.peer_urls.contains(&m.peer_url) || m.name == known.name;
-                known.host = self.record.members.iter().find(same).and_then(|member| member.host.clone());
-                line.link = Arc::new(Link::new(address(known), self.record.clone(), self.endpoints.clone()));
+            for slot in &mut self.slots {
+                let config = &mut slot.member.config;
+                let is_same_member =
+                    |m: &&ClusterMemberRecord| config.peer_urls.contains(&m.peer_url) || m.name == config.name;
+                config.host = self.record.members.iter().find(is_same_member).and_then(|member| member.host.clone());
+                slot.link = Arc::new(MemberLink::new(address(config), self.record.clone(), self.endpoints.clone()));
             }
         }
-        let seats: Vec<Seat> =
-            self.lines.iter_mut().map(|l| Seat { known: l.seat.known.clone(), answer: l.seat.answer.take() }).collect();
-        if refounded(&seats, self.list.cluster_id) {
-            self.list = ListState { doubted: true, ..ListState::default() };
+        let members: Vec<PolledMember> = self
+            .slots
+            .iter_mut()
+            .map(|l| PolledMember { config: l.member.config.clone(), probe: l.member.probe.take() })
+            .collect();
+        if cluster_id_changed(&members, self.list.cluster_id) {
+            self.list = MemberListState { stale: true, ..MemberListState::default() };
         }
         let taken_at = self.clock.now();
-        let scene = Scene {
+        let context = ViewContext {
             record: &self.record,
             cluster_id: self.list.cluster_id,
-            seats: &seats,
+            members: &members,
             units: &inputs.units,
             operation: inputs.operation,
             leaderless_since: self.leaderless_since,
-            lead: self.lead,
+            leadership: self.leadership,
             taken_at,
         };
-        let mut view = assemble(&scene, self.previous.as_deref());
+        let mut view = assemble(&context, self.previous.as_deref());
         (view.notes, view.unfenced) = (inputs.notes, inputs.unfenced);
-        self.list.applied = applied_since(self.list.applied, &view);
-        self.lead = Lead::after(self.lead, view.leader, self.leaderless_since.is_some(), taken_at);
+        self.list.applied = min_applied_index(self.list.applied, &view);
+        self.leadership = Leadership::updated(self.leadership, view.leader, self.leaderless_since.is_some(), taken_at);
         self.leaderless_since = match view.leader {
             Some(_) => None,
             None => self.leaderless_since.or(Some(taken_at)),
         };
-        self.list.doubted |= leader(&view.members).is_some_and(|(id, _)| !view.members.iter().any(|m| m.id == id));
-        let dead = view.members.iter().all(|m| m.reachability != Reachability::Answering);
-        self.dead_views = if dead { self.dead_views.saturating_add(1) } else { 0 };
-        self.lines.iter_mut().for_each(|l| l.awaited = false);
-        let late = self.lines.iter().any(|l| l.pending && l.expected);
+        self.list.stale |= leader(&view.members).is_some_and(|(id, _)| !view.members.iter().any(|m| m.id == id));
+        let all_unreachable = view.members.iter().all(|m| m.reachability != Reachability::Answering);
+        self.unreachable_views = if all_unreachable { self.unreachable_views.saturating_add(1) } else { 0 };
+        self.slots.iter_mut().for_each(|l| l.awaited = false);
+        let late = self.slots.iter().any(|l| l.pending && l.expected);
         self.watched = self.is_watched();
-        let tick = tick(&view, self.watched, late, self.dead_views);
-        let usual = if self.watched { WATCHED } else { IDLE };
-        self.hurried = (tick < usual).then(|| self.hub.hurried.clone());
-        let tick = shared_tick(tick, self.hurried.as_ref().map_or(0, Arc::strong_count), self.hub.clusters());
+        let tick = poll_interval(&view, self.watched, late, self.unreachable_views);
+        let normal_interval = if self.watched { WATCHED_INTERVAL } else { IDLE_INTERVAL };
+        self.fast_poll_token = (tick < normal_interval).then(|| self.hub.fast_pollers.clone());
+        let tick = throttled_interval(
+            tick,
+            self.fast_poll_token.as_ref().map_or(0, Arc::strong_count),
+            self.hub.cluster_count(),
+        );
         view.tick_millis = u32::try_from(tick.as_millis()).unwrap_or(u32::MAX);
-        self.sampler.lock().ring.note(&view);
-        self.tell(view, taken_at);
+        self.sampler.lock().ring.record_view(&view);
+        self.publish_with_events(view, taken_at);
         tick
     }
 
     fn is_watched(&self) -> bool {
         let watchers = *self.watchers.borrow();
-        watchers > 0 && (self.hub.clusters() <= LARGE_FLEET || self.inputs.borrow().operation.is_some())
+        watchers > 0 && (self.hub.cluster_count() <= LARGE_FLEET || self.inputs.borrow().operation.is_some())
     }
 
-    fn tell(&mut self, view: ClusterView, at: Timestamp) {
+    fn publish_with_events(&mut self, view: ClusterView, at: Timestamp) {
         let view = Arc::new(view);
         // Without this delay, one election is reported twice: with the previous term, and then with its own.
-        let lags = self.telling.as_ref().is_some_and(|before| term_lags(before, &view));
+        let lags = self.event_baseline.as_ref().is_some_and(|before| term_lags(before, &view));
         self.term_lags_since = if lags { self.term_lags_since.or(Some(Instant::now())) } else { None };
-        let deferred = self.term_lags_since.is_some_and(|since| since.elapsed() < TERM_PATIENCE);
-        let before = if tells_something(&view) && !deferred { self.telling.replace(view.clone()) } else { None };
-        let happened = before.map(|before| events(&before, &view)).unwrap_or_default();
-        let expected = view.operation.is_some() || view.silenced(at);
-        if !expected && happened.iter().any(|event| event.kind == ClusterEventKind::LeaderChanged) {
-            self.sampler.lock().note_election(at);
+        let deferred = self.term_lags_since.is_some_and(|since| since.elapsed() < TERM_WAIT);
+        let before =
+            if has_polled_members(&view) && !deferred { self.event_baseline.replace(view.clone()) } else { None };
+        let events = before.map(|before| events_between(&before, &view)).unwrap_or_default();
+        let expected = view.operation.is_some() || view.is_silenced(at);
+        if !expected && events.iter().any(|event| event.kind == ClusterEventKind::LeaderChanged) {
+            self.sampler.lock().record_election(at);
         }
-        self.hub.publish(view.clone());
-        if !happened.is_empty() {
+        self.hub.publish_view(view.clone());
+        if !events.is_empty() {
             // Fails only when the console stops.
-            let _ = self.recorder.send(Batch { cluster: self.record.id.clone(), at, events: happened });
+            let _ = self.recorder.send(EventBatch { cluster: self.record.id.clone(), at, events });
         }
         self.previous = Some(view);
     }
 }
 
-fn address(known: &Known) -> MemberAddress {
-    MemberAddress { name: known.name.clone(), host: known.host.clone(), client_urls: known.client_urls.clone() }
+fn address(config: &KnownMember) -> MemberAddress {
+    MemberAddress { name: config.name.clone(), host: config.host.clone(), client_urls: config.client_urls.clone() }
 }
 
 /// Whether an answer agrees with the list that is known.
-fn fits(known: &Known, reply: &StatusReply, cluster_id: Option<u64>, members: &[MemberId]) -> bool {
-    let learner = known.role == MemberRole::Learner;
+fn matches_member_list(
+    config: &KnownMember,
+    reply: &StatusReply,
+    cluster_id: Option<u64>,
+    members: &[MemberId],
+) -> bool {
+    let learner = config.role == MemberRole::Learner;
     let leader_known = reply.status.leader.is_none_or(|id| members.contains(&id));
-    reply.member_id == known.id
+    reply.member_id == config.id
         && reply.is_learner == learner
         && cluster_id.is_some_and(|id| id == reply.cluster_id)
         && leader_known
@@ -501,18 +525,18 @@ fn fits(known: &Known, reply: &StatusReply, cluster_id: Option<u64>, members: &[
 /// What a newer list has applied at least, after one at `applied`. A leader that a majority follows has all that those before it had: one
 /// that has less leads a cluster that somebody restored by hand. With the same token and members that has the same id, and counts from
 /// its beginning again.
-fn applied_since(applied: u64, view: &ClusterView) -> u64 {
-    let leads = |m: &&MemberView| Some(m.id) == view.leader && m.reachability == Reachability::Answering;
-    let leader = view.members.iter().find(leads).filter(|_| view.tolerance.has_quorum());
+fn min_applied_index(applied: u64, view: &ClusterView) -> u64 {
+    let is_reachable_leader = |m: &&MemberView| Some(m.id) == view.leader && m.reachability == Reachability::Answering;
+    let leader = view.members.iter().find(is_reachable_leader).filter(|_| view.tolerance.has_quorum());
     leader.and_then(|m| m.status.as_ref()).map_or(applied, |status| applied.min(status.raft_applied.0))
 }
 
 /// A restore gives a cluster another id. Believed when most voters tell the same other one; until their list is
 /// adopted, the members are again who they say they are.
-fn refounded(seats: &[Seat], cluster_id: Option<u64>) -> bool {
-    let Some(known) = cluster_id else { return false };
-    let voters: Vec<&Seat> = seats.iter().filter(|s| s.known.role == MemberRole::Voter).collect();
-    let told = |seat: &&Seat| seat.answer.as_ref()?.outcome.as_ref().ok().map(|r| r.cluster_id);
-    let others: Vec<u64> = voters.iter().filter_map(told).filter(|&id| id != known && id != 0).collect();
-    others.iter().any(|id| others.iter().filter(|o| *o == id).count() * 2 > voters.len())
+fn cluster_id_changed(members: &[PolledMember], cluster_id: Option<u64>) -> bool {
+    let Some(known_id) = cluster_id else { return false };
+    let voters: Vec<&PolledMember> = members.iter().filter(|s| s.config.role == MemberRole::Voter).collect();
+    let reported_id = |member: &&PolledMember| member.probe.as_ref()?.outcome.as_ref().ok().map(|r| r.cluster_id);
+    let new_ids: Vec<u64> = voters.iter().filter_map(reported_id).filter(|&id| id != known_id && id != 0).collect();
+    new_ids.iter().any(|id| new_ids.iter().filter(|o| *o == id).count() * 2 > voters.len())
 }

@@ -7,28 +7,28 @@ use std::{sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// What one view told.
-pub(super) struct Batch {
+pub(super) struct EventBatch {
     pub cluster: ClusterId,
     pub at: Timestamp,
     pub events: Vec<NewEvent>,
 }
 
-pub(super) struct Recorder {
+pub(super) struct EventRecorder {
     sink: Arc<dyn EventSink>,
     hub: Arc<Hub>,
     stop: CancellationToken,
 }
 
-impl Recorder {
+impl EventRecorder {
     pub fn new(sink: Arc<dyn EventSink>, hub: Arc<Hub>, stop: CancellationToken) -> Self {
         Self { sink, hub, stop }
     }
 
-    pub async fn run(self, mut batches: mpsc::UnboundedReceiver<Batch>) {
+    pub async fn run(self, mut batches: mpsc::UnboundedReceiver<EventBatch>) {
         loop {
             let batch = tokio::select! {
                 biased;
@@ -36,16 +36,16 @@ impl Recorder {
                 () = self.stop.cancelled() => None,
             };
             let Some(batch) = batch else { return };
-            self.keep(batch).await;
+            self.store_and_publish(batch).await;
         }
     }
 
-    async fn keep(&self, batch: Batch) {
-        let mut pause = FIRST_PAUSE;
+    async fn store_and_publish(&self, batch: EventBatch) {
+        let mut backoff = INITIAL_BACKOFF;
         loop {
-            match self.sink.keep(&batch.cluster, batch.at, &batch.events).await {
-                Ok(kept) => {
-                    kept.into_iter().for_each(|event| self.hub.tell(LiveMessage::ClusterEvent { event }));
+            match self.sink.store_events(&batch.cluster, batch.at, &batch.events).await {
+                Ok(stored) => {
+                    stored.into_iter().for_each(|event| self.hub.publish(LiveMessage::ClusterEvent { event }));
                     return;
                 }
                 Err(reason) => {
@@ -53,7 +53,7 @@ impl Recorder {
                 }
             }
             tokio::select! {
-                () = sleep(pause) => pause = (pause * 2).min(LONGEST_PAUSE),
+                () = sleep(backoff) => backoff = (backoff * 2).min(MAX_BACKOFF),
                 () = self.stop.cancelled() => return,
             }
         }

@@ -1,10 +1,10 @@
 //! The recent metrics of one cluster, in memory: the samples that are not stored yet, and the last hour for findings.
 
-use super::{scrape::Reading, trend::Ring};
+use super::{scrape::MetricsReading, trend::TrendBuffer};
 use quorate_domain::{
     MemberId, Timestamp,
     cluster::MemberStatus,
-    history::{Recent, RecentMember, Sample},
+    history::{RecentMemberMetrics, RecentMetrics, Sample},
 };
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
 /// Readings that are further apart give no rates or latencies.
-const READING_AGE: Duration = Duration::from_secs(150);
+const MAX_READING_GAP: Duration = Duration::from_secs(150);
 /// The samples whose latencies count as recent.
 const LATENCY_WINDOW: i64 = 5 * MINUTE;
 /// The shortest time over which growth is measured.
@@ -34,20 +34,20 @@ impl Sampler {
 
 #[derive(Default)]
 pub(super) struct Samples {
-    pub ring: Ring,
+    pub ring: TrendBuffer,
     pub unsaved: Vec<Sample>,
-    members: BTreeMap<MemberId, Member>,
+    members: BTreeMap<MemberId, MemberSamples>,
     elections: Vec<Timestamp>,
 }
 
 #[derive(Default)]
-struct Member {
-    reading: Option<(Instant, Reading)>,
+struct MemberSamples {
+    reading: Option<(Instant, MetricsReading)>,
     /// The last hour, oldest first.
-    points: VecDeque<Point>,
+    points: VecDeque<SamplePoint>,
 }
 
-struct Point {
+struct SamplePoint {
     at: Timestamp,
     db_size: u64,
     latencies: [Option<u32>; 3],
@@ -55,13 +55,13 @@ struct Point {
 
 impl Samples {
     /// Takes a sample and returns its latencies. Without a reading of `/metrics`, the sample has only the database sizes.
-    pub fn note_member(
+    pub fn record_sample(
         &mut self,
         at: Timestamp,
         id: MemberId,
         name: String,
         status: &MemberStatus,
-        reading: Option<(Instant, Reading)>,
+        reading: Option<(Instant, MetricsReading)>,
     ) -> [Option<u32>; 3] {
         self.members.retain(|_, member| {
             member.points.retain(|point| point.at <= at && within(HOUR, point.at, at));
@@ -69,11 +69,11 @@ impl Samples {
         });
         let member = self.members.entry(id).or_default();
         let (mut latencies, mut rate) = ([None; 3], None);
-        if let (Some((then, before)), Some((now, current))) = (&member.reading, &reading) {
-            let elapsed = now.duration_since(*then);
-            if !elapsed.is_zero() && elapsed < READING_AGE {
-                latencies = current.latencies(before);
-                rate = current.requests_since(before).map(|count| count / elapsed.as_secs_f64());
+        if let (Some((previous_at, previous)), Some((now, current))) = (&member.reading, &reading) {
+            let elapsed = now.duration_since(*previous_at);
+            if !elapsed.is_zero() && elapsed < MAX_READING_GAP {
+                latencies = current.latencies(previous);
+                rate = current.requests_since(previous).map(|count| count / elapsed.as_secs_f64());
             }
         }
         let [fsync, commit, rtt] = latencies.map(|micros| Some(f64::from(micros?) / 1e6));
@@ -82,18 +82,18 @@ impl Samples {
         let [size, in_use] = [status.db_size, status.db_size_in_use].map(|bytes| Some(bytes.0 as f64));
         let values = [size, in_use, quota, rate, fsync, commit, rtt, watchers, memory];
         self.unsaved.push(Sample { at, member: name, values });
-        member.points.push_back(Point { at, db_size: status.db_size.0, latencies });
+        member.points.push_back(SamplePoint { at, db_size: status.db_size.0, latencies });
         member.reading = reading.or(member.reading.take());
         latencies
     }
 
-    pub fn note_election(&mut self, at: Timestamp) {
+    pub fn record_election(&mut self, at: Timestamp) {
         self.elections.retain(|earlier| within(HOUR, *earlier, at));
         self.elections.push(at);
     }
 
-    pub fn recent(&self, now: Timestamp) -> Recent {
-        Recent {
+    pub fn recent(&self, now: Timestamp) -> RecentMetrics {
+        RecentMetrics {
             members: self.members.iter().filter_map(|(id, member)| member.recent(*id, now)).collect(),
             elections: self.elections.iter().filter(|at| within(HOUR, **at, now)).count() as u32,
         }
@@ -104,8 +104,8 @@ fn within(millis: i64, at: Timestamp, now: Timestamp) -> bool {
     at.plus_millis(millis) > now
 }
 
-impl Member {
-    fn recent(&self, id: MemberId, now: Timestamp) -> Option<RecentMember> {
+impl MemberSamples {
+    fn recent(&self, id: MemberId, now: Timestamp) -> Option<RecentMemberMetrics> {
         let points = || self.points.iter().rev().take_while(|point| within(LATENCY_WINDOW, point.at, now));
         points().next()?;
         // A minute without observations sorts lowest, so that one slow fsync on an idle member is not the median.
@@ -114,7 +114,7 @@ impl Member {
             values.sort_unstable();
             values[(values.len() - 1) / 2]
         };
-        Some(RecentMember {
+        Some(RecentMemberMetrics {
             id,
             fsync_micros: median(0),
             commit_micros: median(1),
@@ -128,7 +128,7 @@ impl Member {
     fn growth(&self) -> Option<f64> {
         let (first, middle, last) =
             (self.points.front()?, self.points.get(self.points.len() / 2)?, self.points.back()?);
-        let rate = |from: &Point, to: &Point| {
+        let rate = |from: &SamplePoint, to: &SamplePoint| {
             to.db_size.saturating_sub(from.db_size) as f64 * 1000.0 / to.at.since(from.at).max(1) as f64
         };
         let growth = rate(first, middle).min(rate(middle, last));
@@ -139,7 +139,7 @@ impl Member {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{fixtures::member_status, history::Metric, wide::Wide};
+    use quorate_domain::{fixtures::member_status, history::Metric, json_u64::JsonU64};
 
     /// One sample per minute, from the database size and the total numbers of fast and slow fsyncs.
     fn sampled(minutes: impl IntoIterator<Item = (u64, u64, u64)>) -> (Samples, Timestamp) {
@@ -152,15 +152,15 @@ mod tests {
                  etcd_server_quota_backend_bytes 2.147483648e+09\n",
                 minute * 120
             );
-            let reading = (start + Duration::from_secs(60) * minute, Reading::parse(&text));
+            let reading = (start + Duration::from_secs(60) * minute, MetricsReading::parse(&text));
             at = Timestamp(i64::from(minute) * MINUTE);
-            let status = MemberStatus { db_size: Wide(size), ..member_status() };
-            samples.note_member(at, MemberId(1), "m1".into(), &status, Some(reading));
+            let status = MemberStatus { db_size: JsonU64(size), ..member_status() };
+            samples.record_sample(at, MemberId(1), "m1".into(), &status, Some(reading));
         }
         (samples, at)
     }
 
-    fn summary(minutes: impl IntoIterator<Item = (u64, u64, u64)>) -> RecentMember {
+    fn summary(minutes: impl IntoIterator<Item = (u64, u64, u64)>) -> RecentMemberMetrics {
         let (samples, now) = sampled(minutes);
         samples.recent(now).members.remove(0)
     }
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn rates_need_two_readings_and_sizes_need_none() {
         let (mut samples, at) = sampled([(7, 0, 0), (8, 100, 0)]);
-        samples.note_member(at, MemberId(1), "m1".into(), &member_status(), None);
+        samples.record_sample(at, MemberId(1), "m1".into(), &member_status(), None);
         let values = |metric: Metric| samples.unsaved.iter().map(|s| s.values[metric as usize]).collect::<Vec<_>>();
         assert_eq!(values(Metric::RequestsPerSecond), [None, Some(2.0), None]);
         assert_eq!(values(Metric::WalFsyncP99Seconds), [None, Some(0.00099), None]);
@@ -189,8 +189,8 @@ mod tests {
     fn old_samples_and_elections_expire() {
         let (mut samples, now) = sampled((0..100).map(|_| (0, 0, 0)));
         assert_eq!(samples.members[&MemberId(1)].points.len(), 60);
-        samples.note_election(now);
+        samples.record_election(now);
         assert_eq!(samples.recent(now).elections, 1);
-        assert_eq!(samples.recent(now.plus_millis(HOUR)), Recent::default());
+        assert_eq!(samples.recent(now.plus_millis(HOUR)), RecentMetrics::default());
     }
 }

@@ -3,21 +3,21 @@
 
 use std::collections::BTreeMap;
 
-const WAL: &str = "etcd_disk_wal_fsync_duration_seconds_bucket{";
-const BACKEND: &str = "etcd_disk_backend_commit_duration_seconds_bucket{";
-const RTT: &str = "etcd_network_peer_round_trip_time_seconds_bucket{";
+const WAL_FSYNC_BUCKET: &str = "etcd_disk_wal_fsync_duration_seconds_bucket{";
+const BACKEND_COMMIT_BUCKET: &str = "etcd_disk_backend_commit_duration_seconds_bucket{";
+const PEER_RTT_BUCKET: &str = "etcd_network_peer_round_trip_time_seconds_bucket{";
 const REQUESTS: &str = "grpc_server_started_total{";
 /// The console's own polling uses these services.
-const NOT_CLIENTS: [&str; 2] = ["\"etcdserverpb.Maintenance\"", "\"etcdserverpb.Cluster\""];
+const POLLING_SERVICES: [&str; 2] = ["\"etcdserverpb.Maintenance\"", "\"etcdserverpb.Cluster\""];
 /// The share of observations that took no longer.
-const SHARE: f64 = 0.99;
+const QUANTILE: f64 = 0.99;
 
 /// How many observations took no longer than so many microseconds; the last one, `u64::MAX`, counts all.
 type Buckets = BTreeMap<u64, u64>;
 
 /// A member's metrics at one moment.
 #[derive(Clone, Debug, PartialEq, Default)]
-pub(super) struct Reading {
+pub(super) struct MetricsReading {
     wal: Buckets,
     backend: Buckets,
     /// Of all peers together.
@@ -28,16 +28,16 @@ pub(super) struct Reading {
     pub memory: Option<f64>,
 }
 
-impl Reading {
+impl MetricsReading {
     /// Reads the text of `/metrics`.
     pub fn parse(text: &str) -> Self {
         let mut reading = Self::default();
         for line in text.lines() {
-            let (buckets, rest) = if let Some(rest) = line.strip_prefix(WAL) {
+            let (buckets, rest) = if let Some(rest) = line.strip_prefix(WAL_FSYNC_BUCKET) {
                 (&mut reading.wal, rest)
-            } else if let Some(rest) = line.strip_prefix(BACKEND) {
+            } else if let Some(rest) = line.strip_prefix(BACKEND_COMMIT_BUCKET) {
                 (&mut reading.backend, rest)
-            } else if let Some(rest) = line.strip_prefix(RTT) {
+            } else if let Some(rest) = line.strip_prefix(PEER_RTT_BUCKET) {
                 (&mut reading.rtt, rest)
             } else {
                 reading.parse_scalar(line);
@@ -53,7 +53,7 @@ impl Reading {
     fn parse_scalar(&mut self, line: &str) {
         let value = || line.rsplit_once(' ')?.1.parse::<f64>().ok().filter(|value| value.is_finite());
         if line.starts_with(REQUESTS) {
-            let counted = value().filter(|_| !NOT_CLIENTS.iter().any(|service| line.contains(service)));
+            let counted = value().filter(|_| !POLLING_SERVICES.iter().any(|service| line.contains(service)));
             *self.requests.get_or_insert_default() += counted.unwrap_or_default();
         } else if line.starts_with("etcd_server_quota_backend_bytes ") {
             // A negative value disables the quota.
@@ -90,25 +90,25 @@ fn bucket(rest: &str) -> Option<(u64, u64)> {
 }
 
 /// As Prometheus reckons a quantile: linear within the bucket, and the greatest bound for what lies beyond all.
-fn quantile(before: &Buckets, now: &Buckets) -> Option<u32> {
-    let mut newly = Vec::with_capacity(now.len());
-    for (bound, count) in now {
+fn quantile(before: &Buckets, current: &Buckets) -> Option<u32> {
+    let mut deltas = Vec::with_capacity(current.len());
+    for (bound, count) in current {
         // A member that started anew counts from nothing.
-        newly.push((*bound, count.checked_sub(before.get(bound).copied().unwrap_or_default())?));
+        deltas.push((*bound, count.checked_sub(before.get(bound).copied().unwrap_or_default())?));
     }
-    let all = newly.last().filter(|(bound, _)| *bound == u64::MAX)?.1;
-    if all == 0 {
+    let total = deltas.last().filter(|(bound, _)| *bound == u64::MAX)?.1;
+    if total == 0 {
         return None;
     }
-    let rank = SHARE * all as f64;
-    let at = newly.iter().position(|(_, count)| *count as f64 >= rank)?;
-    let (below, below_count) = if at == 0 { (0, 0) } else { newly[at - 1] };
-    let (bound, count) = newly[at];
+    let rank = QUANTILE * total as f64;
+    let index = deltas.iter().position(|(_, count)| *count as f64 >= rank)?;
+    let (lower_bound, lower_count) = if index == 0 { (0, 0) } else { deltas[index - 1] };
+    let (bound, count) = deltas[index];
     let micros = if bound == u64::MAX {
-        below as f64
+        lower_bound as f64
     } else {
-        let share = (rank - below_count as f64) / (count - below_count).max(1) as f64;
-        below as f64 + (bound - below) as f64 * share.clamp(0.0, 1.0)
+        let fraction = (rank - lower_count as f64) / (count - lower_count).max(1) as f64;
+        lower_bound as f64 + (bound - lower_bound) as f64 * fraction.clamp(0.0, 1.0)
     };
     Some(micros.round().min(f64::from(u32::MAX)) as u32)
 }
@@ -135,35 +135,35 @@ mod tests {
     }
 
     #[test]
-    fn only_what_happened_since_the_reading_before_counts() {
-        let before = Reading::parse(&text([0, 1000, 1000], [0, 0]));
-        let now = Reading::parse(&text([100, 1100, 1100], [10, 0]));
+    fn latencies_cover_only_the_time_since_the_previous_reading() {
+        let before = MetricsReading::parse(&text([0, 1000, 1000], [0, 0]));
+        let now = MetricsReading::parse(&text([100, 1100, 1100], [10, 0]));
         assert_eq!(now.latencies(&before), [Some(990), None, Some(99)], "all of them were fast, whatever was before");
-        let slower = Reading::parse(&text([100, 1200, 1200], [10, 0]));
+        let slower = MetricsReading::parse(&text([100, 1200, 1200], [10, 0]));
         assert_eq!(slower.latencies(&now), [Some(1990), None, None]);
         assert_eq!(now.latencies(&now), [None; 3], "nothing happened");
     }
 
     #[test]
-    fn peers_are_counted_together_and_beyond_the_last_bound_is_that_bound() {
-        let before = Reading::default();
-        let now = Reading::parse(&text([0, 0, 50], [10, 10]));
+    fn sums_all_peers_and_caps_at_the_highest_bound() {
+        let before = MetricsReading::default();
+        let now = MetricsReading::parse(&text([0, 0, 50], [10, 10]));
         assert_eq!(now.latencies(&before), [Some(2000), None, Some(100)], "half of the round trips went beyond");
     }
 
     #[tokio::test]
-    async fn what_a_real_member_writes_is_understood() {
+    async fn parses_the_metrics_of_a_real_member() {
         use quorate_testkit::{
-            etcd::{CALL, EtcdCluster, PATIENCE},
+            etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
             until::until,
         };
         let etcd = EtcdCluster::start(1).await;
         let client = etcd.client(0);
-        let read = async || Reading::parse(&client.metrics(CALL).await.expect("metrics"));
+        let read = async || MetricsReading::parse(&client.metrics(CALL_TIMEOUT).await.expect("metrics"));
         let before = read().await;
         assert!(!before.wal.is_empty() && !before.backend.is_empty(), "{before:?}");
-        until(PATIENCE, "a write is counted", async || {
-            client.canary_put(b"/canary", b"x", CALL).await.expect("put");
+        until(SETTLE_TIMEOUT, "a write is counted", async || {
+            client.canary_put(b"/canary", b"x", CALL_TIMEOUT).await.expect("put");
             // The test cluster skips WAL fsyncs, so only commits are measured.
             read().await.latencies(&before)[1].is_some_and(|micros| micros > 0)
         })
@@ -171,15 +171,15 @@ mod tests {
         let written = read().await;
         assert!(written.requests_since(&before) >= Some(1.0), "{written:?}");
         assert!(written.quota > Some(1e6) && written.memory > Some(1e6) && written.watchers.is_some(), "{written:?}");
-        client.status(CALL).await.expect("status");
+        client.status(CALL_TIMEOUT).await.expect("status");
         assert_eq!(read().await.requests_since(&written), Some(0.0), "polling is not counted");
         assert_eq!(before.requests_since(&written), None, "a counter that was reset");
     }
 
     #[test]
-    fn a_member_that_started_anew_has_no_rate_yet() {
-        let old = Reading::parse(&text([100, 1100, 1100], [10, 0]));
-        let new = Reading::parse(&text([1, 1, 1], [1, 0]));
+    fn restarted_member_has_no_latencies_yet() {
+        let old = MetricsReading::parse(&text([100, 1100, 1100], [10, 0]));
+        let new = MetricsReading::parse(&text([1, 1, 1], [1, 0]));
         assert_eq!(new.latencies(&old), [None; 3]);
     }
 }

@@ -4,17 +4,17 @@
 use quorate_domain::{
     Timestamp,
     cluster::{ClusterView, Reachability},
+    json_u64::JsonU64,
     trend::Trend,
-    wide::Wide,
 };
 use std::collections::{BTreeMap, VecDeque};
 
 /// Milliseconds of a slot.
-const GRAIN: i64 = 10_000;
+const SLOT_MILLIS: i64 = 10_000;
 /// Slots kept: an hour.
-const SLOTS: i64 = 360;
+const SLOT_COUNT: i64 = 360;
 /// Revisions further apart than this many steps make no rate: what happened in between is not known.
-const GAP_STEPS: i64 = 3;
+const MAX_GAP_STEPS: i64 = 3;
 
 #[derive(Clone, Copy, Default)]
 struct Slot {
@@ -23,35 +23,35 @@ struct Slot {
     /// And when it was noted, in milliseconds.
     revision: Option<(i64, u64)>,
     /// The cluster got another id here, as by a restore: how far its revision jumped was written by nobody.
-    refounded: bool,
+    cluster_id_changed: bool,
     commit_micros: Option<u32>,
     rtt_micros: Option<u32>,
 }
 
 /// The hour.
 #[derive(Default)]
-pub(super) struct Ring {
+pub(super) struct TrendBuffer {
     slots: VecDeque<Slot>,
     cluster_id_hex: Option<String>,
 }
 
-impl Ring {
+impl TrendBuffer {
     /// Notes what the members that answer said.
-    pub fn note(&mut self, view: &ClusterView) {
-        let answering = || view.members.iter().filter(|m| m.reachability == Reachability::Answering);
-        let statuses = || answering().filter_map(|m| m.status.as_ref());
+    pub fn record_view(&mut self, view: &ClusterView) {
+        let reachable = || view.members.iter().filter(|m| m.reachability == Reachability::Answering);
+        let statuses = || reachable().filter_map(|m| m.status.as_ref());
         let Some(size) = statuses().map(|s| s.db_size.0).max() else { return };
         let revision = statuses().map(|s| s.revision.0).max();
-        let refounded = self.cluster_id_hex.is_some() && self.cluster_id_hex != view.cluster_id_hex;
+        let cluster_id_changed = self.cluster_id_hex.is_some() && self.cluster_id_hex != view.cluster_id_hex;
         self.cluster_id_hex.clone_from(&view.cluster_id_hex);
         let slot = self.slot(view.taken_at);
-        slot.refounded |= refounded;
+        slot.cluster_id_changed |= cluster_id_changed;
         slot.db_kib = Some(u32::try_from(size / 1024).unwrap_or(u32::MAX));
         slot.revision = revision.map(|revision| (view.taken_at.0, revision));
     }
 
     /// Notes latencies of one member; of several in a slot the longest stays.
-    pub fn note_latencies(&mut self, commit: Option<u32>, rtt: Option<u32>, now: Timestamp) {
+    pub fn record_latencies(&mut self, commit: Option<u32>, rtt: Option<u32>, now: Timestamp) {
         if commit.is_none() && rtt.is_none() {
             return;
         }
@@ -61,23 +61,25 @@ impl Ring {
     }
 
     /// The newest latencies of commits and of messages to peers, in microseconds, as far as they are not older than `millis`.
-    pub fn latencies(&self, millis: i64, now: Timestamp) -> (Option<u32>, Option<u32>) {
-        let fresh = || self.slots.iter().rev().take_while(|slot| slot.number * GRAIN > now.0 - millis - GRAIN);
+    pub fn latencies(&self, max_age_millis: i64, now: Timestamp) -> (Option<u32>, Option<u32>) {
+        let fresh = || {
+            self.slots.iter().rev().take_while(|slot| slot.number * SLOT_MILLIS > now.0 - max_age_millis - SLOT_MILLIS)
+        };
         (fresh().find_map(|slot| slot.commit_micros), fresh().find_map(|slot| slot.rtt_micros))
     }
 
     /// How far the cluster had come, oldest first.
-    pub fn revisions(&self) -> Vec<(Timestamp, Wide)> {
-        let noted = self.slots.iter().filter_map(|slot| slot.revision);
-        noted.map(|(at, revision)| (Timestamp(at), Wide(revision))).collect()
+    pub fn revisions(&self) -> Vec<(Timestamp, JsonU64)> {
+        let recorded = self.slots.iter().filter_map(|slot| slot.revision);
+        recorded.map(|(at, revision)| (Timestamp(at), JsonU64(revision))).collect()
     }
 
     fn slot(&mut self, now: Timestamp) -> &mut Slot {
-        let number = now.0.div_euclid(GRAIN);
+        let number = now.0.div_euclid(SLOT_MILLIS);
         while self.slots.back().is_some_and(|slot| slot.number > number) {
             self.slots.pop_back();
         }
-        while self.slots.front().is_some_and(|slot| slot.number <= number - SLOTS) {
+        while self.slots.front().is_some_and(|slot| slot.number <= number - SLOT_COUNT) {
             self.slots.pop_front();
         }
         if self.slots.back().is_none_or(|slot| slot.number < number) {
@@ -89,27 +91,28 @@ impl Ring {
 
     /// The hour up to `now` in steps of so many seconds (a multiple of ten, at most half an hour).
     pub fn trend(&self, step_seconds: u32, now: Timestamp) -> Trend {
-        let width = i64::from(step_seconds / 10).clamp(1, SLOTS / 2);
-        let newest = now.0.div_euclid(GRAIN).div_euclid(width);
-        let count = SLOTS / width;
+        let width = i64::from(step_seconds / 10).clamp(1, SLOT_COUNT / 2);
+        let newest = now.0.div_euclid(SLOT_MILLIS).div_euclid(width);
+        let count = SLOT_COUNT / width;
         let mut steps: BTreeMap<i64, Slot> = BTreeMap::new();
         for slot in &self.slots {
             let step = steps.entry(slot.number.div_euclid(width)).or_default();
             step.db_kib = slot.db_kib.or(step.db_kib);
             step.revision = slot.revision.or(step.revision);
-            step.refounded |= slot.refounded;
+            step.cluster_id_changed |= slot.cluster_id_changed;
             step.commit_micros = step.commit_micros.max(slot.commit_micros);
             step.rtt_micros = step.rtt_micros.max(slot.rtt_micros);
         }
         let mut trend = Trend {
-            until: Timestamp((newest + 1) * width * GRAIN),
-            step_seconds: u32::try_from(width * GRAIN / 1000).unwrap_or(u32::MAX),
+            until: Timestamp((newest + 1) * width * SLOT_MILLIS),
+            step_seconds: u32::try_from(width * SLOT_MILLIS / 1000).unwrap_or(u32::MAX),
             ..Trend::default()
         };
         let mut before = None;
         for number in newest - count..=newest {
             let step = steps.get(&number).copied().unwrap_or_default();
-            let rate = rate(before, step.revision, GAP_STEPS * width * GRAIN).filter(|_| !step.refounded);
+            let rate =
+                rate(before, step.revision, MAX_GAP_STEPS * width * SLOT_MILLIS).filter(|_| !step.cluster_id_changed);
             before = step.revision.or(before);
             // The one before the first is there for the first rate only.
             if number > newest - count {
@@ -124,9 +127,10 @@ impl Ring {
 }
 
 /// Revisions in a thousand seconds. A restore sets revisions back: that is no rate.
-fn rate(before: Option<(i64, u64)>, now: Option<(i64, u64)>, longest: i64) -> Option<u32> {
-    let ((then, old), (at, new)) = (before?, now?);
-    let millis = u64::try_from(at - then).ok().filter(|millis| *millis > 0 && at - then <= longest)?;
+fn rate(before: Option<(i64, u64)>, now: Option<(i64, u64)>, max_gap_millis: i64) -> Option<u32> {
+    let ((old_at, old), (new_at, new)) = (before?, now?);
+    let millis =
+        u64::try_from(new_at - old_at).ok().filter(|millis| *millis > 0 && new_at - old_at <= max_gap_millis)?;
     let rate = u128::from(new.checked_sub(old)?) * 1_000_000 / u128::from(millis);
     Some(u32::try_from(rate).unwrap_or(u32::MAX))
 }
@@ -134,23 +138,23 @@ fn rate(before: Option<(i64, u64)>, now: Option<(i64, u64)>, longest: i64) -> Op
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::live::sample;
+    use crate::live::fixtures;
 
-    fn note(ring: &mut Ring, seconds: i64, kib: u64, revision: u64) {
-        let mut view = sample::view(vec![sample::member(1, 10), sample::member(2, 10)]);
+    fn record(ring: &mut TrendBuffer, seconds: i64, kib: u64, revision: u64) {
+        let mut view = fixtures::view(vec![fixtures::member(1, 10), fixtures::member(2, 10)]);
         view.taken_at = Timestamp(seconds * 1000);
         for member in &mut view.members {
             let status = member.status.as_mut().expect("a status");
-            (status.db_size, status.revision) = (Wide(kib * 1024), Wide(revision));
+            (status.db_size, status.revision) = (JsonU64(kib * 1024), JsonU64(revision));
         }
-        ring.note(&view);
+        ring.record_view(&view);
     }
 
     #[test]
-    fn a_rate_is_reckoned_between_steps_and_not_over_a_gap_or_a_restore() {
-        let mut ring = Ring::default();
+    fn no_rate_is_calculated_across_a_gap_or_a_restore() {
+        let mut ring = TrendBuffer::default();
         for (seconds, revision) in [(0, 100), (10, 200), (20, 400), (90, 500), (100, 50), (110, 60)] {
-            note(&mut ring, seconds, 4, revision);
+            record(&mut ring, seconds, 4, revision);
         }
         let trend = ring.trend(10, Timestamp(115_000));
         assert_eq!((trend.db_kib.len(), trend.step_seconds, trend.until), (360, 10, Timestamp(120_000)));
@@ -158,26 +162,26 @@ mod tests {
         assert_eq!(newest(3), [None, None, Some(1000)], "after a gap, after a restore, again");
         assert_eq!(trend.revision_rate[360 - 12..360 - 9], [None, Some(10_000), Some(20_000)]);
         assert_eq!(trend.db_kib.iter().flatten().count(), 6);
-        assert_eq!(ring.revisions()[4..], [(Timestamp(100_000), Wide(50)), (Timestamp(110_000), Wide(60))]);
+        assert_eq!(ring.revisions()[4..], [(Timestamp(100_000), JsonU64(50)), (Timestamp(110_000), JsonU64(60))]);
     }
 
     #[test]
-    fn a_bump_of_the_revision_is_no_rate() {
-        let mut ring = Ring::default();
-        note(&mut ring, 0, 4, 100);
+    fn revision_bump_produces_no_rate() {
+        let mut ring = TrendBuffer::default();
+        record(&mut ring, 0, 4, 100);
         ring.cluster_id_hex = Some("of the cluster before its restore".into());
-        note(&mut ring, 10, 4, 1_000_100);
-        note(&mut ring, 20, 4, 1_000_110);
+        record(&mut ring, 10, 4, 1_000_100);
+        record(&mut ring, 20, 4, 1_000_110);
         assert_eq!(ring.trend(10, Timestamp(25_000)).revision_rate[358..], [None, Some(1000)]);
     }
 
     #[test]
     fn wider_steps_keep_the_last_size_and_the_longest_latency() {
-        let mut ring = Ring::default();
-        note(&mut ring, 0, 4, 1);
-        ring.note_latencies(Some(900), None, Timestamp(1000));
-        note(&mut ring, 10, 8, 2);
-        ring.note_latencies(Some(700), Some(50), Timestamp(11_000));
+        let mut ring = TrendBuffer::default();
+        record(&mut ring, 0, 4, 1);
+        ring.record_latencies(Some(900), None, Timestamp(1000));
+        record(&mut ring, 10, 8, 2);
+        ring.record_latencies(Some(700), Some(50), Timestamp(11_000));
         let trend = ring.trend(30, Timestamp(29_000));
         assert_eq!(trend.db_kib.len(), 120);
         assert_eq!(
@@ -189,24 +193,24 @@ mod tests {
     }
 
     #[test]
-    fn the_ring_is_bounded_and_a_clock_that_goes_back_loses_what_lies_ahead() {
-        let mut ring = Ring::default();
+    fn buffer_is_bounded_and_drops_later_slots_if_the_clock_goes_back() {
+        let mut ring = TrendBuffer::default();
         for step in 0..1000 {
-            note(&mut ring, step * 10, 4, 1);
+            record(&mut ring, step * 10, 4, 1);
         }
         assert_eq!(ring.slots.len(), 360);
-        note(&mut ring, 9000, 4, 1);
+        record(&mut ring, 9000, 4, 1);
         assert_eq!(ring.slots.back().map(|slot| slot.number), Some(900));
         let later = ring.trend(10, Timestamp(100_000_000));
         assert!(later.db_kib.iter().all(Option::is_none), "what is an hour old is gone");
     }
 
     #[test]
-    fn a_cluster_that_nobody_hears_makes_a_gap() {
-        let mut ring = Ring::default();
-        let mut silent = sample::member(1, 10);
-        silent.reachability = Reachability::Unreachable { since: Timestamp(0), reason: "gone".into() };
-        ring.note(&sample::view(vec![silent]));
+    fn unreachable_cluster_leaves_a_gap() {
+        let mut ring = TrendBuffer::default();
+        let mut unreachable = fixtures::member(1, 10);
+        unreachable.reachability = Reachability::Unreachable { since: Timestamp(0), reason: "gone".into() };
+        ring.record_view(&fixtures::view(vec![unreachable]));
         assert_eq!(ring.slots.len(), 0);
     }
 }

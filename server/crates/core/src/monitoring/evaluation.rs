@@ -6,8 +6,8 @@ use quorate_domain::{
     ClusterId, Timestamp,
     cluster::ClusterView,
     findings::{
-        Alert, Evaluation, Finding, FindingCode, FindingSettings, FindingStatus, Incidents, Observed, Severity,
-        evaluate, paused_operation,
+        Alert, ClusterObservation, Evaluation, Finding, FindingCode, FindingSettings, FindingStatus, Incidents,
+        Severity, evaluate, paused_operation,
     },
     live::LiveMessage,
     operation::OperationSummary,
@@ -44,7 +44,7 @@ impl Monitoring {
         let mut evaluator = self.evaluator().await?;
         let operations = self.store.unfinished_summaries().await?;
         let now = self.now();
-        let (findings, mut changes) = self.judge(&mut evaluator, &operations, now)?;
+        let (findings, mut changes) = self.evaluate_all(&mut evaluator, &operations, now)?;
         // Before the write, so that a full disk does not freeze the pages.
         if *self.all_findings() != findings {
             self.findings.send_replace(Arc::new(findings));
@@ -81,7 +81,7 @@ impl Monitoring {
     }
 
     /// All findings, worst first, and the alerts that change.
-    fn judge(
+    fn evaluate_all(
         &self,
         evaluator: &mut Evaluator,
         operations: &[OperationSummary],
@@ -102,7 +102,7 @@ impl Monitoring {
         for view in &views {
             let settings = settings.get(&view.id).unwrap_or(&defaults);
             let (recent, inspection) = (live.recent(&view.id), self.inspections().result(&view.id));
-            let observed = Observed {
+            let observed = ClusterObservation {
                 view,
                 recent: &recent,
                 backups: backups.get(&view.id),
@@ -147,7 +147,7 @@ fn status(view: Option<&ClusterView>, settings: &FindingSettings, finding: Findi
         cluster: view.map(|view| view.id.clone()),
         cluster_name: view.map(|view| view.name.clone()).unwrap_or_default(),
         // Planned work does not make stale data acceptable.
-        silenced: finding.code != FindingCode::Unfenced && view.is_some_and(|view| view.silenced(now)),
+        silenced: finding.code != FindingCode::Unfenced && view.is_some_and(|view| view.is_silenced(now)),
         dismissed: settings.dismisses(&finding),
         finding,
     }
@@ -165,5 +165,5 @@ fn paused_elsewhere(operation: &OperationSummary, now: Timestamp) -> Option<Find
 /// Leaves out the job's error, which can name a cluster that the reader may not see.
 fn stopped_job((name, state): (String, &str)) -> Finding {
     let evidence = format!("The job {state}. See the console's log for the cause.");
-    Finding::new(FindingCode::JobStopped, Severity::Warning, evidence).about(name)
+    Finding::new(FindingCode::JobStopped, Severity::Warning, evidence).with_subject(name)
 }

@@ -12,13 +12,13 @@ use quorate_remote::Command;
 use std::{collections::HashMap, path::Path, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 
-const DISKS_EVERY: Duration = Duration::from_secs(60);
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// For certificates and drift. Reading the configuration needs sudo, which hosts log.
-const FULL_EVERY: Duration = Duration::from_secs(15 * 60);
+const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(15 * 60);
 const DEADLINE: Duration = Duration::from_secs(10);
 const CONCURRENCY: usize = 8;
 /// Bounds a run when many hosts time out. The clusters that waited longest come first.
-const PER_RUN: usize = 256;
+const MAX_CLUSTERS_PER_RUN: usize = 256;
 
 /// The latest result for each cluster.
 #[derive(Default)]
@@ -43,7 +43,7 @@ impl Inspections {
     /// A user who looks at a cluster may just have changed its hosts, and should not wait for the next full inspection.
     pub fn viewed(&mut self, cluster: &ClusterId) {
         if let Some(inspected) = self.clusters.get_mut(cluster) {
-            inspected.full_at = inspected.full_at.filter(|at| at.elapsed() < DISKS_EVERY);
+            inspected.full_at = inspected.full_at.filter(|at| at.elapsed() < DISK_CHECK_INTERVAL);
         }
     }
 
@@ -63,13 +63,13 @@ impl Inspections {
         let mut due = Vec::new();
         for view in views {
             let last = self.clusters.get(&view.id);
-            let full = last.and_then(|last| last.full_at).is_none_or(|at| at.elapsed() >= FULL_EVERY);
-            if full || last.is_some_and(|last| last.at.elapsed() >= DISKS_EVERY) {
+            let full = last.and_then(|last| last.full_at).is_none_or(|at| at.elapsed() >= FULL_CHECK_INTERVAL);
+            if full || last.is_some_and(|last| last.at.elapsed() >= DISK_CHECK_INTERVAL) {
                 due.push((last.map(|last| last.at), view, full));
             }
         }
         due.sort_by_key(|(at, ..)| *at);
-        due.into_iter().take(PER_RUN).map(|(_, view, full)| (view, full)).collect()
+        due.into_iter().take(MAX_CLUSTERS_PER_RUN).map(|(_, view, full)| (view, full)).collect()
     }
 }
 
@@ -90,8 +90,10 @@ impl Monitoring {
         let mut result = previous.as_deref().cloned().unwrap_or_default();
         result.check_restorable(&record);
         let disks = join_all(record.members.iter().map(|member| timeout(DEADLINE, self.disk(member)))).await;
-        let known = |member: &ClusterMemberRecord| result.disks.iter().find(|disk| disk.member == member.name).cloned();
-        let disks = record.members.iter().zip(disks).filter_map(|(member, disk)| disk.ok().flatten().or(known(member)));
+        let previous_disk =
+            |member: &ClusterMemberRecord| result.disks.iter().find(|disk| disk.member == member.name).cloned();
+        let disks =
+            record.members.iter().zip(disks).filter_map(|(member, disk)| disk.ok().flatten().or(previous_disk(member)));
         result.disks = disks.collect();
         if full {
             match self.pki.certificates_of(&record).await {
@@ -142,7 +144,7 @@ impl Monitoring {
             result.repairable = members.iter().flat_map(|member| &member.drift).any(|drift| drift.repairable);
             let drifted = members.into_iter().filter(|member| !member.drift.is_empty());
             result.drift = drifted
-                .map(|member| (member.name, member.drift.into_iter().map(|drift| drift.what).collect()))
+                .map(|member| (member.name, member.drift.into_iter().map(|drift| drift.subject).collect()))
                 .collect();
         }
         Ok(())

@@ -117,11 +117,11 @@ impl Notifications {
             return Ok(false);
         }
         let messages: Vec<Message> = alerts.into_iter().map(|a| Message::new(a, &self.config.public_url)).collect();
-        let sent = self.send(&channel, &secrets, &messages).await;
+        let result = self.send(&channel, &secrets, &messages).await;
         let now = self.now();
         let mut tx = self.store.begin().await?;
-        tx.record_delivery(id, sent.as_ref().err().map(|problem| problem.title.as_str()), now).await?;
-        if sent.is_err() {
+        tx.record_delivery(id, result.as_ref().err().map(|problem| problem.title.as_str()), now).await?;
+        if result.is_err() {
             let expired = tx.expire_notifications(id, now.plus_millis(-EXPIRY_MILLIS)).await?;
             if expired > 0 {
                 tracing::error!(expired, "dropped notifications that could not be delivered for 24 hours");
@@ -130,7 +130,7 @@ impl Notifications {
             tx.dequeue_notifications(id, last).await?;
         }
         tx.commit().await?;
-        sent?;
+        result?;
         Ok(last.is_some())
     }
 
@@ -154,7 +154,7 @@ impl Notifications {
         }
         if settings.has_signing_secret {
             let signature = webhook::signature(&secrets.signing_secret.as_str().into(), self.now(), body.as_bytes());
-            request = request.header(webhook::SIGNATURE, signature);
+            request = request.header(webhook::SIGNATURE_HEADER, signature);
         }
         webhook::deliver(request.body(body)).await
     }

@@ -1,7 +1,7 @@
 //! Delivery over SMTP.
 
 use super::message::{self, Message};
-use crate::{audit::webhook::PATIENCE, config::audit_sinks::failure, random};
+use crate::{audit::webhook::TIMEOUT, config::audit_sinks::delivery_problem, random};
 use lettre::{
     AsyncSmtpTransport, AsyncTransport, Tokio1Executor,
     message::{Mailbox, header::ContentType},
@@ -64,14 +64,14 @@ pub(super) async fn send(
     let id = format!("<{}@{}>", hex::encode(random::bytes::<16>()), from.email.domain());
     let builder = to.into_iter().fold(lettre::Message::builder().from(from), |builder, to| builder.to(to));
     let email = builder.subject(subject).message_id(Some(id)).header(ContentType::TEXT_PLAIN).body(body);
-    let email = email.map_err(|error| failure(format!("Cannot build the email: {error}")))?;
+    let email = email.map_err(|error| delivery_problem(format!("Cannot build the email: {error}")))?;
     // Some relays reject lettre's default greeting, `EHLO [127.0.0.1]`.
     let domain = public_url.parse::<Url>().ok().and_then(|url| url.domain().map(str::to_owned));
     let hello = domain.filter(|domain| domain.contains('.')).map(ClientId::Domain).unwrap_or_default();
-    let failed = |error: smtp::Error| failure(format!("SMTP delivery failed: {error}"));
+    let failed = |error: smtp::Error| delivery_problem(format!("SMTP delivery failed: {error}"));
     let transport = transport(settings, url, password, hello).map_err(failed)?;
-    match tokio::time::timeout(PATIENCE, transport.send(email)).await {
+    match tokio::time::timeout(TIMEOUT, transport.send(email)).await {
         Ok(sent) => sent.map(drop).map_err(failed),
-        Err(_) => Err(failure(format!("Timed out after {} s waiting for the SMTP server", PATIENCE.as_secs()))),
+        Err(_) => Err(delivery_problem(format!("Timed out after {} s waiting for the SMTP server", TIMEOUT.as_secs()))),
     }
 }

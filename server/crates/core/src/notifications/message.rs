@@ -4,7 +4,7 @@ use quorate_domain::{Timestamp, discovery::prometheus_labels, findings::Alert};
 use serde_json::{Value, json};
 
 /// Evidence can quote long error output. Chat messages show only its beginning.
-const CHAT_TEXT_MAX: usize = 500;
+const MAX_CHAT_TEXT_CHARS: usize = 500;
 
 /// One notification. A test message has no alert.
 pub(super) struct Message {
@@ -60,9 +60,9 @@ pub(super) fn webhook(message: &Message) -> Value {
 /// Slack treats `&`, `<` and `>` as markup. The text is also set as code, because Mattermost otherwise renders Markdown and
 /// notifies on a plain `@channel`.
 fn chat_code(text: &str) -> String {
-    let mut cut: String = one_line(text).chars().take(CHAT_TEXT_MAX).collect();
-    cut.extend(text.chars().nth(CHAT_TEXT_MAX).map(|_| '…'));
-    format!("`{}`", cut.replace('`', "'").replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"))
+    let mut truncated: String = one_line(text).chars().take(MAX_CHAT_TEXT_CHARS).collect();
+    truncated.extend(text.chars().nth(MAX_CHAT_TEXT_CHARS).map(|_| '…'));
+    format!("`{}`", truncated.replace('`', "'").replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"))
 }
 
 pub(super) fn slack(messages: &[Message]) -> Value {
@@ -91,14 +91,14 @@ pub(super) fn alertmanager(messages: &[Message]) -> Value {
         };
         let finding = &alert.finding;
         let mut labels = prometheus_labels("label_", &alert.labels);
-        let own = [
+        let builtin = [
             ("alertname", "QuorateAlert"),
             ("cluster", alert.cluster_name.as_str()),
             ("code", finding.code.name()),
             ("severity", finding.severity.name()),
             ("subject", finding.subject.as_str()),
         ];
-        labels.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        labels.extend(builtin.map(|(name, value)| (name.to_owned(), value.to_owned())));
         labels.retain(|_, value| !value.is_empty());
         body["labels"] = json!(labels);
         body["annotations"] = json!({"summary": finding.title(), "description": finding.evidence});
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn text_from_a_cluster_is_not_markup_in_chat_or_a_header_in_email() {
+    fn cluster_text_cannot_inject_chat_markup_or_email_headers() {
         let expected = "`[WARNING] orders: Member down: db1  Bcc: x` \
             <https://localhost/clusters/c-aaaaaaaaaaaaaaaa|Open in Quorate>\n`' &lt;!channel&gt; &amp; @here`";
         assert_eq!(slack(&[message(None)])["text"], expected);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn alertmanager_gets_valid_label_names_and_the_same_labels_for_the_resolution() {
+    fn alertmanager_labels_are_valid_and_equal_on_resolution() {
         let body = alertmanager(&[message(None), message(Some(Timestamp(1000)))]);
         assert_eq!(body[0]["labels"]["label_k8s_io_zone"], "a");
         assert_eq!(body[0]["labels"], body[1]["labels"]);

@@ -4,7 +4,7 @@ use super::email;
 use crate::error::CoreError;
 use quorate_domain::{
     Problem,
-    fleet::tidy_labels,
+    fleet::normalize_labels,
     notifications::{ChannelKind, ChannelRequest, ChannelSettings},
 };
 use rustls::{
@@ -15,7 +15,7 @@ use secrecy::{ExposeSecret, SecretString};
 use serde::{Deserialize, Serialize};
 use url::{Position, Url};
 
-const NAME_MAX: usize = 63;
+const MAX_NAME_CHARS: usize = 63;
 
 /// The encrypted part of a channel. An empty string means that the secret is not set.
 #[derive(Default, Serialize, Deserialize)]
@@ -56,8 +56,8 @@ fn target(url: &Url) -> String {
     format!("{}://{}", url.scheme(), &url[Position::BeforeHost..Position::AfterPort])
 }
 
-fn require(holds: bool, field: &str, message: &str) -> Result<(), Problem> {
-    if holds { Ok(()) } else { Err(Problem::field(field, message)) }
+fn require(condition: bool, field: &str, message: &str) -> Result<(), Problem> {
+    if condition { Ok(()) } else { Err(Problem::field(field, message)) }
 }
 
 fn valid_certificates(pem: &str) -> bool {
@@ -72,8 +72,8 @@ pub(super) fn validate(
     stored: Option<Secrets>,
 ) -> Result<(ChannelSettings, Secrets), Problem> {
     let (name, kind, stored) = (request.name.trim(), request.kind, stored.unwrap_or_default());
-    let valid_name = (1..=NAME_MAX).contains(&name.chars().count()) && !name.contains(char::is_control);
-    require(valid_name, "name", &format!("Enter a name of 1 to {NAME_MAX} characters on one line"))?;
+    let valid_name = (1..=MAX_NAME_CHARS).contains(&name.chars().count()) && !name.contains(char::is_control);
+    require(valid_name, "name", &format!("Enter a name of 1 to {MAX_NAME_CHARS} characters on one line"))?;
     let url = parse_url(kind, request.url.as_deref().unwrap_or(&stored.url))?;
     // Otherwise an edit could send a stored password to a server of the editor's choice.
     let same_server = stored.url.parse().is_ok_and(|before: Url| target(&before) == target(&url));
@@ -94,7 +94,7 @@ pub(super) fn validate(
     require(!ca_certificate.contains("PRIVATE KEY"), "ca_certificate", "Remove the private key")?;
     let settings = ChannelSettings {
         target: target(&url),
-        labels: tidy_labels(&request.labels).map_err(|why| Problem::field("labels", why))?,
+        labels: normalize_labels(&request.labels).map_err(|reason| Problem::field("labels", reason))?,
         min_severity: request.min_severity,
         user: request.user.trim().to_owned(),
         has_password: !password.is_empty(),

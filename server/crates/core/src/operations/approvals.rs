@@ -3,39 +3,40 @@
 //!
 //! The way around it is the machine itself: `quorate cluster two-person-rule-off`, which is an audit row and on the cluster's page.
 
-mod ask;
-mod keep;
-mod persons;
+mod create;
+mod expiry;
+mod parties;
 mod rule;
 
-use keep::decide_in;
-pub(crate) use keep::void_all;
+use expiry::store_decision;
+pub(crate) use expiry::void_open_requests;
 
 use crate::{
     actor::Actor,
     audit::AuditDraft,
     error::{CoreError, chain},
-    operations::{By, Go, Operations, redact},
+    operations::{AuthorizedStart, Operations, StartedBy, redact},
     permit::{Permit, RunPermit, act},
 };
-use persons::Standing;
+use parties::UserAccess;
 use quorate_domain::{
     ApprovalId, ClusterId, OperationId, Problem, ProblemKind, Scope,
     approval::{
-        ApprovalCheck, ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, Decision, RULE_OFF, tidy_reason,
+        ApprovalCheck, ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, Decision, RULE_OFF_KIND,
+        normalize_reason,
     },
     live::LiveMessage,
     plan::PlanView,
 };
 use quorate_operations::Plan;
-use quorate_store::{ApprovalRow, Decided, Tx};
+use quorate_store::{ApprovalDecision, ApprovalRow, Tx};
 use serde_json::Value;
 
 /// How many requests a list has at most.
-pub const LIST_MAX: u32 = 200;
+pub const MAX_LISTED: u32 = 200;
 
 /// Two persons who agree.
-pub(crate) struct Approving<'a> {
+pub(crate) struct ApprovalContext<'a> {
     /// What the first one asked for.
     pub(crate) request: &'a ApprovalRequest,
     /// The second one.
@@ -43,9 +44,9 @@ pub(crate) struct Approving<'a> {
     /// Why.
     pub(crate) reason: &'a str,
     /// The first one, as it was seen that they still may.
-    asker: &'a Standing,
+    requester_access: &'a UserAccess,
     /// The second one, likewise.
-    second: &'a Standing,
+    approver_access: &'a UserAccess,
 }
 
 impl Operations {
@@ -59,8 +60,9 @@ impl Operations {
         cluster: Option<ClusterId>,
     ) -> Result<Vec<ApprovalRequest>, CoreError> {
         let now = self.clock.now();
-        let found = self.store.approvals(cluster.as_ref(), &permit.actor().rights.seen(), LIST_MAX).await?;
-        Ok(found.into_iter().map(|request| request.at(now)).collect())
+        let requests =
+            self.store.approvals(cluster.as_ref(), &permit.actor().rights.visible_clusters(), MAX_LISTED).await?;
+        Ok(requests.into_iter().map(|request| request.as_of(now)).collect())
     }
 
     /// One request with the plan as it was reviewed, and what the permit's holder may do with it now.
@@ -73,13 +75,13 @@ impl Operations {
         id: &ApprovalId,
     ) -> Result<ApprovalDetail, CoreError> {
         let row = self.approval_row(permit.actor(), id).await?;
-        let second = self.why_not_second(permit.actor(), &row).await?.is_none();
-        let request = row.request.at(self.clock.now());
-        let mut plan: Option<PlanView> = if row.view.is_empty() { None } else { Some(read(&row.view)?) };
+        let can_approve = self.approver_denial_reason(permit.actor(), &row).await?.is_none();
+        let request = row.request.as_of(self.clock.now());
+        let mut plan: Option<PlanView> = if row.view.is_empty() { None } else { Some(parse_stored(&row.view)?) };
         if let Some(plan) = &mut plan {
             redact(&permit.actor().rights, plan);
         }
-        let decisions = decisions(permit.actor(), &request, second);
+        let decisions = available_decisions(permit.actor(), &request, can_approve);
         Ok(ApprovalDetail { request, plan, decisions })
     }
 
@@ -89,10 +91,10 @@ impl Operations {
     /// `NotFound`; `Conflict` where it is no operation; parameters that cannot be right any more.
     pub async fn check_approval(&self, permit: &RunPermit, id: &ApprovalId) -> Result<ApprovalCheck, CoreError> {
         let row = self.approval_for(permit, id).await?;
-        if row.request.kind == RULE_OFF {
+        if row.request.kind == RULE_OFF_KIND {
             return Err(CoreError::conflict("This request is to disable the two-person rule, so it has no plan"));
         }
-        let plan = self.make_plan(permit, &row.request.kind, read(&row.params)?).await?;
+        let plan = self.make_plan(permit, &row.request.kind, parse_stored(&row.params)?).await?;
         Ok(ApprovalCheck { same: is_reviewed(&plan, &row)?, plan: self.plan_view(&plan).await? })
     }
 
@@ -110,30 +112,45 @@ impl Operations {
     ) -> Result<ApprovalOutcome, CoreError> {
         let row = self.approval_for(permit, id).await?;
         let (request, actor) = (&row.request, permit.actor());
-        still_open(&request.clone().at(self.clock.now()))?;
-        self.check_second(actor, &row).await?;
-        let reason = tidy_reason(reason).map_err(|why| Problem::field("reason", why))?;
+        ensure_open(&request.clone().as_of(self.clock.now()))?;
+        self.check_approver(actor, &row).await?;
+        let reason = normalize_reason(reason).map_err(|message| Problem::field("reason", message))?;
         self.auth.check_dangerous(actor, &request.title).await?;
-        let (second, asker) = (self.approver(actor).await?, self.asker(request, row.token.as_ref()).await?);
-        let approving = Approving { request, approver: actor, reason: &reason, asker: &asker, second: &second };
-        if request.kind == RULE_OFF {
-            self.switch_off_approved(&approving).await?;
+        let (approver_access, requester_access) =
+            (self.approver_access(actor).await?, self.requester_access_or_void(request, row.token.as_ref()).await?);
+        let approval = ApprovalContext {
+            request,
+            approver: actor,
+            reason: &reason,
+            requester_access: &requester_access,
+            approver_access: &approver_access,
+        };
+        if request.kind == RULE_OFF_KIND {
+            self.disable_rule_with_approval(&approval).await?;
             return Ok(ApprovalOutcome::SwitchedOff);
         }
-        let plan = self.plan_for_both(&asker.actor, permit, &row).await?;
+        let plan = self.plan_for_both(&requester_access.actor, permit, &row).await?;
         let ready = self.ready_to_start(&plan, is_reviewed(&plan, &row)?, &request.user).await;
         if !matches!(ready, Ok(Some(_))) {
             // What another approver started meanwhile is in its way: that is the news then.
-            still_open(&self.approval_row(actor, id).await?.request)?;
+            ensure_open(&self.approval_row(actor, id).await?.request)?;
         }
-        let Some(stuck) = ready? else {
+        let Some(superseded) = ready? else {
             return Ok(ApprovalOutcome::PlanChanged { plan: Box::new(self.plan_view(&plan).await?) });
         };
         // A plan can take seconds, in which rights and tokens go.
-        self.asker(request, row.token.as_ref()).await?;
-        let draft = AuditDraft::of(&request.requested_by, "", "operation.start", &plan.title);
-        let by = By::Two(&approving);
-        let operation = self.accept_after(Go { plan: &plan, actor: &request.requested_by, draft, stuck, by }).await?;
+        self.requester_access_or_void(request, row.token.as_ref()).await?;
+        let draft = AuditDraft::by_name(&request.requested_by, "", "operation.start", &plan.title);
+        let started_by = StartedBy::Approval(&approval);
+        let operation = self
+            .start_authorized(AuthorizedStart {
+                plan: &plan,
+                actor: &request.requested_by,
+                draft,
+                superseded,
+                started_by,
+            })
+            .await?;
         Ok(ApprovalOutcome::Started { operation })
     }
 
@@ -149,10 +166,10 @@ impl Operations {
     ) -> Result<ApprovalRequest, CoreError> {
         let request = self.approval_for(permit, id).await?.request;
         if request.user == permit.actor().user {
-            let why = "You made this request; withdraw it instead";
-            return Err(Problem::new(ProblemKind::Forbidden, why).into());
+            let message = "You made this request; withdraw it instead";
+            return Err(Problem::new(ProblemKind::Forbidden, message).into());
         }
-        let reason = tidy_reason(reason).map_err(|why| Problem::field("reason", why))?;
+        let reason = normalize_reason(reason).map_err(|message| Problem::field("reason", message))?;
         self.end_approval(permit.actor(), &request, ApprovalState::Rejected, &reason).await
     }
 
@@ -163,8 +180,8 @@ impl Operations {
     pub async fn withdraw(&self, permit: &RunPermit, id: &ApprovalId) -> Result<ApprovalRequest, CoreError> {
         let request = self.approval_for(permit, id).await?.request;
         if request.user != permit.actor().user {
-            let why = format!("{} made this request; reject it instead", request.requested_by);
-            return Err(Problem::new(ProblemKind::Forbidden, why).into());
+            let message = format!("{} made this request; reject it instead", request.requested_by);
+            return Err(Problem::new(ProblemKind::Forbidden, message).into());
         }
         self.end_approval(permit.actor(), &request, ApprovalState::Withdrawn, "").await
     }
@@ -173,20 +190,21 @@ impl Operations {
     ///
     /// # Errors
     /// `Conflict` when it was decided, or expired, or rights were changed meanwhile; nothing may be committed then.
-    pub(crate) async fn settle_approval(
+    pub(crate) async fn record_approval(
         &self,
         tx: &mut Tx,
-        approving: &Approving<'_>,
+        approval: &ApprovalContext<'_>,
         operation: Option<&OperationId>,
     ) -> Result<(), CoreError> {
-        let Approving { request, approver, reason, .. } = *approving;
-        self.check_both(approving).await?;
-        let (by, at) = (approver.label(), self.clock.now());
-        let decided = Decided { state: ApprovalState::Approved, by: &by, reason, at, operation };
-        if decide_in(tx, request, Some(approver), decided).await? {
+        let ApprovalContext { request, approver, reason, .. } = *approval;
+        self.ensure_access_unchanged(approval).await?;
+        let (decided_by, at) = (approver.label(), self.clock.now());
+        let decision =
+            ApprovalDecision { state: ApprovalState::Approved, decided_by: &decided_by, reason, at, operation };
+        if store_decision(tx, request, Some(approver), decision).await? {
             return Ok(());
         }
-        Err(decided_meanwhile(tx, &request.id).await?)
+        Err(already_decided_error(tx, &request.id).await?)
     }
 
     /// Ends a request without anything following.
@@ -197,32 +215,32 @@ impl Operations {
         state: ApprovalState,
         reason: &str,
     ) -> Result<ApprovalRequest, CoreError> {
-        let (by, at) = (actor.label(), self.clock.now());
-        still_open(&request.clone().at(at))?;
-        let decided = Decided { state, by: &by, reason, at, operation: None };
+        let (decided_by, at) = (actor.label(), self.clock.now());
+        ensure_open(&request.clone().as_of(at))?;
+        let decision = ApprovalDecision { state, decided_by: &decided_by, reason, at, operation: None };
         let mut tx = self.store.begin().await?;
-        if !decide_in(&mut tx, request, Some(actor), decided).await? {
-            return Err(decided_meanwhile(&mut tx, &request.id).await?);
+        if !store_decision(&mut tx, request, Some(actor), decision).await? {
+            return Err(already_decided_error(&mut tx, &request.id).await?);
         }
         tx.commit().await?;
-        self.tell_approval(&request.id).await;
+        self.publish_approval(&request.id).await;
         Ok(self.approval_row(actor, &request.id).await?.request)
     }
 
     /// The plan of a request as it is now, which both the one who asked and the one who approves may run.
-    async fn plan_for_both(&self, asker: &Actor, permit: &RunPermit, row: &ApprovalRow) -> Result<Plan, CoreError> {
-        let (request, params) = (&row.request, read::<Value>(&row.params)?);
+    async fn plan_for_both(&self, requester: &Actor, permit: &RunPermit, row: &ApprovalRow) -> Result<Plan, CoreError> {
+        let (request, params) = (&row.request, parse_stored::<Value>(&row.params)?);
         let scope = Scope::Cluster(request.cluster.clone());
-        let own = RunPermit::of_another(asker, request.class, scope)
+        let requester_permit = RunPermit::on_behalf_of(requester, request.class, scope)
             .ok_or_else(|| CoreError::internal("the requester unexpectedly lacks permission to run the operation"))?;
-        let plan = match self.make_plan(&own, &request.kind, params.clone()).await {
+        let plan = match self.make_plan(&requester_permit, &request.kind, params.clone()).await {
             Err(CoreError::Problem(problem)) if problem.kind == ProblemKind::Forbidden => {
-                return Err(self.void(request, &problem.title).await?);
+                return Err(self.void_request(request, &problem.title).await?);
             }
             other => other?,
         };
         self.authorized_params(permit, &request.kind, &params).await?;
-        self.check_reach(permit, plan.cluster.as_ref(), &plan.hosts).await?;
+        self.authorize_targets(permit, plan.cluster.as_ref(), &plan.hosts).await?;
         Ok(plan)
     }
 
@@ -232,50 +250,50 @@ impl Operations {
         if row.request.class != permit.class() {
             return Err(CoreError::internal("the permit is for another class of operation"));
         }
-        permit.reaches(&Scope::Cluster(row.request.cluster.clone()))?;
+        permit.ensure_covers(&Scope::Cluster(row.request.cluster.clone()))?;
         Ok(row)
     }
 
     /// A request that `actor` sees.
     async fn approval_row(&self, actor: &Actor, id: &ApprovalId) -> Result<ApprovalRow, CoreError> {
-        let row = self.store.approval(id).await?.filter(|row| actor.rights.sees(&row.request.cluster));
+        let row = self.store.approval(id).await?.filter(|row| actor.rights.can_see(&row.request.cluster));
         row.ok_or_else(|| CoreError::not_found("approval request", id))
     }
 
     /// Tells tabs of a request, and its cluster's page how many wait. Best effort: pages read again.
-    pub(crate) async fn tell_approval(&self, id: &ApprovalId) {
-        let told = async {
+    pub(crate) async fn publish_approval(&self, id: &ApprovalId) {
+        let publish = async {
             let Some(request) = self.store.approval_request(id).await? else { return Ok(()) };
             let notes = self.store.notes_of(&request.cluster).await?;
-            self.clusters.show_notes(&request.cluster, notes);
+            self.clusters.publish_notes(&request.cluster, notes);
             self.publish(LiveMessage::Approval { request });
             Ok::<_, CoreError>(())
         };
-        if let Err(error) = told.await {
+        if let Err(error) = publish.await {
             tracing::warn!(request = %id, error = chain(&error), "cannot publish an approval request update");
         }
     }
 }
 
 /// What `actor` may do with a request now; `second` says whether as a second person.
-fn decisions(actor: &Actor, request: &ApprovalRequest, second: bool) -> Vec<Decision> {
-    let may = actor.rights.allows(request.class.action(), &Scope::Cluster(request.cluster.clone()));
+fn available_decisions(actor: &Actor, request: &ApprovalRequest, can_approve: bool) -> Vec<Decision> {
+    let is_allowed = actor.rights.allows(request.class.action(), &Scope::Cluster(request.cluster.clone()));
     match request.state {
-        ApprovalState::Open if !may => Vec::new(),
+        ApprovalState::Open if !is_allowed => Vec::new(),
         ApprovalState::Open if request.user == actor.user => vec![Decision::Withdraw],
-        ApprovalState::Open if second => vec![Decision::Approve, Decision::Reject],
+        ApprovalState::Open if can_approve => vec![Decision::Approve, Decision::Reject],
         ApprovalState::Open => vec![Decision::Reject],
         _ => Vec::new(),
     }
 }
 
-fn still_open(request: &ApprovalRequest) -> Result<(), CoreError> {
-    let by = &request.decided_by;
+fn ensure_open(request: &ApprovalRequest) -> Result<(), CoreError> {
+    let decided_by = &request.decided_by;
     let title = match request.state {
         ApprovalState::Open => return Ok(()),
-        ApprovalState::Approved => format!("{by} already approved this request"),
-        ApprovalState::Rejected => format!("{by} already rejected this request"),
-        ApprovalState::Withdrawn => format!("{by} withdrew this request"),
+        ApprovalState::Approved => format!("{decided_by} already approved this request"),
+        ApprovalState::Rejected => format!("{decided_by} already rejected this request"),
+        ApprovalState::Withdrawn => format!("{decided_by} withdrew this request"),
         ApprovalState::Expired => "This request has expired; plan and start the operation again".to_owned(),
         ApprovalState::Void => format!("This request is void: {}", request.decision),
     };
@@ -283,20 +301,20 @@ fn still_open(request: &ApprovalRequest) -> Result<(), CoreError> {
 }
 
 /// Why a request that was open a moment ago was not decided.
-async fn decided_meanwhile(tx: &mut Tx, id: &ApprovalId) -> Result<CoreError, CoreError> {
+async fn already_decided_error(tx: &mut Tx, id: &ApprovalId) -> Result<CoreError, CoreError> {
     let row = tx.approval(id).await?.ok_or_else(|| CoreError::not_found("approval request", id))?;
     let expired = ApprovalRequest { state: ApprovalState::Expired, ..row.request.clone() };
     // Open still: its time is over.
-    let now = if row.request.state == ApprovalState::Open { expired } else { row.request };
-    Ok(still_open(&now).err().unwrap_or_else(|| CoreError::conflict("This request has already been decided")))
+    let current = if row.request.state == ApprovalState::Open { expired } else { row.request };
+    Ok(ensure_open(&current).err().unwrap_or_else(|| CoreError::conflict("This request has already been decided")))
 }
 
 /// Whether `plan` is still the plan that the request shows.
 fn is_reviewed(plan: &Plan, row: &ApprovalRow) -> Result<bool, CoreError> {
-    let view: PlanView = read(&row.view)?;
+    let view: PlanView = parse_stored(&row.view)?;
     Ok(plan.matches_review(&row.request.digest, &view.steps))
 }
 
-fn read<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, CoreError> {
+fn parse_stored<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, CoreError> {
     serde_json::from_str(text).map_err(|e| CoreError::caused("cannot read a stored approval request", e))
 }

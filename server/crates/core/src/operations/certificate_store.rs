@@ -29,10 +29,13 @@ impl CertificateStore for Operations {
             PkiWork::CreateCa { slot } => self.pki.create_ca(cluster, *slot).await,
             PkiWork::DiscardCa { slot } => self.pki.discard_ca(cluster, *slot).await,
             PkiWork::ActivateNextCa => self.pki.activate_next_ca(cluster).await,
-            PkiWork::ConsoleCredentials { access, issuer, trust, also } => {
+            PkiWork::ConsoleCredentials { access, issuer, trust, extra_pem: also } => {
                 let ca = self.trust(cluster, trust, also).await?;
                 // The key browser's clients hold the previous certificates.
-                self.pki.update_credentials(cluster, access, *issuer, ca).await.map(|()| self.keys.forget(cluster))
+                self.pki
+                    .update_credentials(cluster, access, *issuer, ca)
+                    .await
+                    .map(|()| self.keys.evict_cluster(cluster))
             }
             PkiWork::WriteCertificate { .. } | PkiWork::WriteTrust { .. } => {
                 return Err("writing a certificate file needs a host".into());

@@ -8,7 +8,7 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, Problem, ProblemKind, Scope, SnapshotId, config::MemberConfig, operation::References,
-    patroni::PatroniScope, plan::OperationClass, snapshots::Survivors,
+    patroni::PatroniScope, plan::OperationClass, snapshots::SurvivorSummary,
 };
 use quorate_store::StoreError;
 
@@ -31,17 +31,17 @@ impl Operations {
         &self,
         permit: &RunPermit,
         id: &ClusterId,
-        also: Option<&SnapshotId>,
-    ) -> Result<Survivors, CoreError> {
+        extra_snapshot: Option<&SnapshotId>,
+    ) -> Result<SurvivorSummary, CoreError> {
         if permit.class() != OperationClass::Dangerous {
             return Err(CoreError::internal("the permit is for another class of operation"));
         }
-        permit.reaches(&Scope::Cluster(id.clone()))?;
+        permit.ensure_covers(&Scope::Cluster(id.clone()))?;
         if self.store.cluster(id).await?.is_none() {
             return Err(CoreError::not_found("cluster", id));
         }
-        self.check_references(permit, Some(id), References { hosts: Vec::new(), snapshot: also }).await?;
-        Ok(self.engine()?.survivors(id, also).await?)
+        self.check_references(permit, Some(id), References { hosts: Vec::new(), snapshot: extra_snapshot }).await?;
+        Ok(self.engine()?.survivors(id, extra_snapshot).await?)
     }
 
     /// The Patroni scopes that keep their state in the permit's cluster, asked now.
@@ -57,26 +57,27 @@ impl Operations {
     ///
     /// # Errors
     /// `NotFound`, or `Conflict` while an operation works on it, or it has the two-person rule.
-    pub async fn forget_cluster(&self, permit: &Permit<act::ForgetClusters>) -> Result<(), CoreError> {
+    pub async fn remove_cluster(&self, permit: &Permit<act::ForgetClusters>) -> Result<(), CoreError> {
         let id = permit.cluster()?;
         let record = self.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))?;
         let mut tx = self.store.begin().await?;
-        if tx.notes_of(id).await?.two_persons {
-            let why = format!("The two-person rule is enabled for {}; disable it first", record.name);
-            return Err(Problem::new(ProblemKind::Conflict, why)
+        if tx.notes_of(id).await?.two_person_rule {
+            let title = format!("The two-person rule is enabled for {}; disable it first", record.name);
+            return Err(Problem::new(ProblemKind::Conflict, title)
                 .with_detail("Removing the cluster from the console and adopting it again would bypass the rule.")
                 .into());
         }
         tx.delete_cluster(id).await.map_err(|error| match error {
-            StoreError::Claimed { by, .. } => {
-                CoreError::conflict(format!("Operation {by} is in progress on {}; wait for it to finish", record.name))
-            }
+            StoreError::Claimed { holder: operation, .. } => CoreError::conflict(format!(
+                "Operation {operation} is in progress on {}; wait for it to finish",
+                record.name
+            )),
             other => other.into(),
         })?;
         AuditDraft::by(permit.actor(), "cluster.forget", &record.name).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
-        self.live()?.forget(id);
-        self.keys.forget(id);
+        self.live()?.remove(id);
+        self.keys.evict_cluster(id);
         Ok(())
     }
 }

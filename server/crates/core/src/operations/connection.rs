@@ -4,7 +4,7 @@
 use crate::{
     audit::AuditDraft,
     error::CoreError,
-    live::{Endpoints, MemberAddress},
+    live::{EndpointResolver, MemberAddress},
     operations::Operations,
     permit::{Permit, act},
 };
@@ -12,11 +12,11 @@ use futures::future::join_all;
 use quorate_domain::{
     ClusterId, HostId, Problem, ProblemKind, Scope, SecretId,
     cluster::{
-        Capability, ClusterMemberRecord, ClusterRecord, ClusterView, Layout, MemberRole, MemberView, Reach,
+        Capability, ClusterMemberRecord, ClusterRecord, ClusterView, ConnectionMode, Layout, MemberRole, MemberView,
         Reachability, capabilities, client_url,
     },
 };
-use quorate_etcd::{Access, EtcdError, Material, MemberClient};
+use quorate_etcd::{Access, EtcdError, MemberClient, RawCredentials};
 use quorate_store::CLUSTER_ACCESS;
 use secrecy::{ExposeSecret, SecretString};
 use std::time::Duration;
@@ -46,20 +46,20 @@ impl Operations {
     pub async fn set_connection(
         &self,
         permit: &Permit<act::RunDangerous>,
-        reach: Option<Reach>,
-        given: Material,
+        connection_mode: Option<ConnectionMode>,
+        supplied: RawCredentials,
     ) -> Result<(), CoreError> {
         let id = permit.cluster()?;
         let record = self.clusters.record_of(id).await?;
         self.auth.check_dangerous(permit.actor(), &record.name).await?;
-        let reach = reach.unwrap_or(record.reach);
+        let connection_mode = connection_mode.unwrap_or(record.reach);
         let stored = match &record.access {
             Some(secret) => self.store.secret(secret, CLUSTER_ACCESS).await?,
             None => None,
         };
-        let (material, replaced) = merge(stored, given.clone());
-        let access = material.access().map_err(|bad| Problem::field(bad.field, bad.message))?;
-        self.verify(&ClusterRecord { reach, access: None, ..record.clone() }, &access).await?;
+        let (material, replaced) = merge(stored, supplied.clone());
+        let access = material.access().map_err(|invalid| Problem::field(invalid.field, invalid.message))?;
+        self.verify(&ClusterRecord { reach: connection_mode, access: None, ..record.clone() }, &access).await?;
 
         let (mut tx, now) = (self.store.begin().await?, self.clock.now());
         let mut secret = None;
@@ -69,15 +69,15 @@ impl Operations {
                 Some(secret) => tx.secret(secret, CLUSTER_ACCESS).await?,
                 None => None,
             };
-            let (material, _) = merge(stored, given);
+            let (material, _) = merge(stored, supplied);
             // The ID stays the same unless it is shared, so that a paused operation continues with the new credentials.
             let shared = tx.clusters().await?.iter().any(|other| other.id != *id && other.access == record.access);
-            let own = record.access.clone().filter(|_| !shared);
-            let id = secret.insert(own.unwrap_or_else(|| SecretId::from_random(self.random())));
+            let reusable_id = record.access.clone().filter(|_| !shared);
+            let id = secret.insert(reusable_id.unwrap_or_else(|| SecretId::from_random(self.random())));
             tx.put_secret(id, CLUSTER_ACCESS, &material.to_text(), now).await?;
         }
-        tx.set_cluster_connection(id, reach, secret.as_ref()).await?;
-        let mode = if reach == Reach::Ssh { "SSH tunnel" } else { "direct" };
+        tx.set_cluster_connection(id, connection_mode, secret.as_ref()).await?;
+        let mode = if connection_mode == ConnectionMode::Ssh { "SSH tunnel" } else { "direct" };
         let detail = [&[mode], replaced.as_slice()].concat().join(", ");
         AuditDraft::by(permit.actor(), "cluster.connection", &record.name).detail(&detail).write(&mut tx, now).await?;
         tx.commit().await?;
@@ -90,13 +90,13 @@ impl Operations {
         let view = self.clusters.view_of(&record.id)?;
         let voters: Vec<&MemberView> = view.members.iter().filter(|member| member.role == MemberRole::Voter).collect();
         let probes = join_all(voters.iter().map(|member| self.try_member(record, access, &view, member))).await;
-        let none = probes.iter().all(Result::is_err);
+        let all_failed = probes.iter().all(Result::is_err);
         let mut problems = Vec::new();
         for (member, probe) in voters.iter().zip(probes) {
-            if let Err(why) = probe
-                && (none || member.reachability == Reachability::Answering)
+            if let Err(reason) = probe
+                && (all_failed || member.reachability == Reachability::Answering)
             {
-                problems.push(format!("{}: {why}", member.name));
+                problems.push(format!("{}: {reason}", member.name));
             }
         }
         if problems.is_empty() {
@@ -119,12 +119,12 @@ impl Operations {
         let endpoint = endpoint.map_err(|_| "the connection to the host timed out".to_owned())??;
         let client = MemberClient::connect(&endpoint.with_access(access.clone())).map_err(|e| e.to_string())?;
         let status = client.status(DEADLINE).await.map_err(|error| error.to_string())?;
-        let known = view.cluster_id_hex.as_deref().and_then(|hex| u64::from_str_radix(hex, 16).ok());
-        if known.is_some_and(|known| known != status.cluster_id) {
+        let expected_id = view.cluster_id_hex.as_deref().and_then(|hex| u64::from_str_radix(hex, 16).ok());
+        if expected_id.is_some_and(|expected_id| expected_id != status.cluster_id) {
             return Err(format!("another cluster ({:x}) responds at its URL", status.cluster_id));
         }
         // A user with limited permissions is accepted, as it is at adoption.
-        let rejected = |error: &EtcdError| error.is_about_login() && !error.is_denied();
+        let rejected = |error: &EtcdError| error.is_auth_error() && !error.is_denied();
         let read = client.canary_get(b"quorate/canary/connection", DEADLINE).await;
         read.err().filter(rejected).map_or(Ok(()), |error| Err(error.to_string()))
     }
@@ -168,8 +168,8 @@ impl Operations {
                 return Err(Problem::field("host", format!("{} already hosts another member", host.name)).into());
             }
             let urls = [&listed.peer_urls[..], &listed.client_urls[..]].concat();
-            let found = self.engine()?.planner().discover_member(&host, &urls).await;
-            (new.layout, new.data_dir) = found.map_err(|why| Problem::field("host", why))?;
+            let discovered = self.engine()?.planner().discover_member(&host, &urls).await;
+            (new.layout, new.data_dir) = discovered.map_err(|reason| Problem::field("host", reason))?;
             detail = format!("{}: {}", new.name, host.name);
         }
 
@@ -184,8 +184,8 @@ impl Operations {
             None => members.push(new.clone()),
         }
         tx.set_cluster_members(id, &members).await?;
-        let row = AuditDraft::by(permit.actor(), "cluster.member_host", &record.name).detail(&detail);
-        row.write(&mut tx, self.clock.now()).await?;
+        let draft = AuditDraft::by(permit.actor(), "cluster.member_host", &record.name).detail(&detail);
+        draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         self.reconnect(id).await?;
         Ok(new)
@@ -194,30 +194,30 @@ impl Operations {
     /// Replaces the connections to a cluster, and waits for a status that was read through the new ones.
     async fn reconnect(&self, id: &ClusterId) -> Result<(), CoreError> {
         let (live, record) = (self.live()?, self.clusters.record_of(id).await?);
-        self.clusters.look_at_units_soon(&record);
+        self.clusters.poll_units_soon(&record);
         live.set_record(record);
         live.reconnect(id);
         live.synchronize(id).await;
-        self.keys.forget(id);
+        self.keys.evict_cluster(id);
         Ok(())
     }
 }
 
 /// The stored credentials with the parts that `given` has, and the names of those parts.
-fn merge(stored: Option<SecretString>, given: Material) -> (Material, Vec<&'static str>) {
-    let mut stored = stored.and_then(|text| Material::read(&text).ok()).unwrap_or_default();
+fn merge(stored: Option<SecretString>, supplied: RawCredentials) -> (RawCredentials, Vec<&'static str>) {
+    let mut stored = stored.and_then(|text| RawCredentials::from_text(&text).ok()).unwrap_or_default();
     let filled = |texts: &[&str]| texts.iter().any(|text| !text.trim().is_empty());
     let mut replaced = Vec::new();
-    if filled(&[&given.ca]) {
-        stored.ca = given.ca;
+    if filled(&[&supplied.ca]) {
+        stored.ca = supplied.ca;
         replaced.push("new CA certificate");
     }
-    if filled(&[&given.certificate, given.key.expose_secret()]) {
-        (stored.certificate, stored.key) = (given.certificate, given.key);
+    if filled(&[&supplied.certificate, supplied.key.expose_secret()]) {
+        (stored.certificate, stored.key) = (supplied.certificate, supplied.key);
         replaced.push("new client certificate");
     }
-    if filled(&[&given.user, given.password.expose_secret()]) {
-        (stored.user, stored.password) = (given.user, given.password);
+    if filled(&[&supplied.user, supplied.password.expose_secret()]) {
+        (stored.user, stored.password) = (supplied.user, supplied.password);
         replaced.push("new login");
     }
     (stored, replaced)

@@ -17,6 +17,6 @@ impl Operations {
         let id = permit.cluster()?;
         let record = self.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))?;
         let report = self.engine()?.planner().compare_hashes(&ClusterTarget::from(&record)).await;
-        report.map_err(|why| CoreError::conflict(format!("Cannot compare the members of {}. {why}", record.name)))
+        report.map_err(|reason| CoreError::conflict(format!("Cannot compare the members of {}. {reason}", record.name)))
     }
 }

@@ -1,7 +1,7 @@
 //! Scheduled defragmentation: starts a normal `defragment` operation for the members that are fragmented enough.
 
 use crate::{
-    audit::{AuditDraft, CONSOLE},
+    audit::{AuditDraft, CONSOLE_ACTOR},
     backups::snapshots::calendar,
     error::{CoreError, chain},
     jobs::Jobs,
@@ -19,7 +19,7 @@ use quorate_domain::{
 };
 use std::time::Duration;
 
-const CHECK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a run can wait. The user chose a quiet time, so a later run is skipped instead of caught up.
 const GRACE_MILLIS: u64 = 3_600_000;
 
@@ -31,7 +31,7 @@ enum Decision {
 }
 
 fn decide(settings: &DefragSettings, view: &ClusterView, due: Timestamp, now: Timestamp) -> Decision {
-    let obstacle = if view.silenced(now) {
+    let obstacle = if view.is_silenced(now) {
         Some("A maintenance window was active")
     } else if view.operation.is_some() {
         Some("Another operation was in progress")
@@ -54,7 +54,7 @@ impl Operations {
     pub(crate) fn start_defrag_schedule_job(&self, jobs: &Jobs) {
         // The first check comes after the first poll of each cluster.
         let run = |service: Self| async move { service.run_due_defrags().await };
-        jobs.every_after("defrag_schedule", CHECK_EVERY, CHECK_EVERY, self, run);
+        jobs.every_after("defrag_schedule", CHECK_INTERVAL, CHECK_INTERVAL, self, run);
     }
 
     /// The defragmentation schedule of the permit's cluster, if it has one.
@@ -80,7 +80,7 @@ impl Operations {
     ) -> Result<DefragSchedule, CoreError> {
         let record = self.clusters.record_of(permit.cluster()?).await?;
         let DefragSettings { cron, time_zone, min_percent, min_bytes } = &settings;
-        let mut errors = calendar::line_problems(cron, time_zone);
+        let mut errors = calendar::validate_cron(cron, time_zone);
         if !(1..=99).contains(min_percent) {
             errors.push(FieldError { field: "min_percent".into(), message: "Enter a percentage from 1 to 99".into() });
         }
@@ -88,7 +88,7 @@ impl Operations {
             return Err(Problem::invalid(errors).into());
         }
         let now = self.clock.now();
-        let next_at = calendar::next(cron, time_zone, now);
+        let next_at = calendar::next_occurrence(cron, time_zone, now);
         let mut tx = self.store.begin().await?;
         tx.set_defrag_schedule(&record.id, &settings, next_at).await?;
         let detail = format!("{cron} in {time_zone}, from {min_percent}% and {min_bytes} bytes not in use");
@@ -120,7 +120,7 @@ impl Operations {
             let (settings, now) = (schedule.settings, self.clock.now());
             let (operation, skipped) = match decide(&settings, &view, due, now) {
                 Decision::Wait => continue,
-                Decision::Skip(why) => (None, why.to_owned()),
+                Decision::Skip(reason) => (None, reason.to_owned()),
                 Decision::Start(members) => match self.start_defrag(&cluster, members).await {
                     Ok(operation) => (Some(operation), String::new()),
                     Err(error) => {
@@ -129,7 +129,7 @@ impl Operations {
                     }
                 },
             };
-            let next_at = calendar::next(&settings.cron, &settings.time_zone, now);
+            let next_at = calendar::next_occurrence(&settings.cron, &settings.time_zone, now);
             let mut tx = self.store.begin().await?;
             tx.record_defrag_run(&cluster, due, &DefragRun { at: now, operation, skipped }, next_at).await?;
             tx.commit().await?;
@@ -141,12 +141,12 @@ impl Operations {
         let params = DefragmentParams { cluster: cluster.clone(), members };
         let plan = self.engine()?.plan(OperationParams::Defragment(params)).await?;
         if let Some(check) = plan.checks.iter().find(|check| check.verdict == Verdict::Fail) {
-            return Err(CoreError::conflict(format!("{}. {}", check.answer, check.advice)));
+            return Err(CoreError::conflict(format!("{}. {}", check.message, check.advice)));
         }
         if plan.confirm.is_some() {
             return Err(CoreError::conflict("Defragmentation would cause an outage, which a user must confirm"));
         }
-        self.accept(&plan, CONSOLE, AuditDraft::by_console("operation.start", &plan.title)).await
+        self.start_by_console(&plan, CONSOLE_ACTOR, AuditDraft::by_console("operation.start", &plan.title)).await
     }
 }
 
@@ -156,8 +156,8 @@ mod tests {
     use quorate_domain::{
         cluster::{MemberRole, MemberStatus, MemberView, Reachability},
         fixtures,
+        json_u64::JsonU64,
         quorum::Tolerance,
-        wide::Wide,
     };
 
     const DUE: Timestamp = Timestamp(1_000_000);
@@ -173,36 +173,39 @@ mod tests {
             host: None,
             reachability: Reachability::Answering,
             status: Some(MemberStatus {
-                db_size: Wide(size << 20),
-                db_size_in_use: Wide(in_use << 20),
+                db_size: JsonU64(size << 20),
+                db_size_in_use: JsonU64(in_use << 20),
                 ..fixtures::member_status()
             }),
             last_seen: None,
             unit: None,
         };
         let members = (1..).zip(sizes).map(member).collect();
-        ClusterView { members, tolerance: Tolerance::of(3, healthy), ..fixtures::cluster_view() }
+        ClusterView { members, tolerance: Tolerance::new(3, healthy), ..fixtures::cluster_view() }
     }
 
-    fn after(minutes: i64, view: &ClusterView) -> Decision {
+    fn decision_after(minutes: i64, view: &ClusterView) -> Decision {
         decide(&DefragSettings::default(), view, DUE, DUE.plus_millis(minutes * 60_000))
     }
 
     #[test]
     fn only_members_that_reach_both_thresholds_are_defragmented() {
         let mixed = view(3, [(1000, 600), (1000, 500), (100, 10)]);
-        assert_eq!(after(0, &mixed), Decision::Start(vec![mixed.members[1].id]));
-        assert!(matches!(after(0, &view(3, [(1000, 900); 3])), Decision::Skip(_)));
+        assert_eq!(decision_after(0, &mixed), Decision::Start(vec![mixed.members[1].id]));
+        assert!(matches!(decision_after(0, &view(3, [(1000, 900); 3])), Decision::Skip(_)));
     }
 
     #[test]
-    fn a_run_waits_an_hour_for_an_idle_healthy_cluster_and_never_starts_later() {
+    fn run_waits_up_to_an_hour_for_an_idle_healthy_cluster() {
         let ready = view(3, [(1000, 100); 3]);
         let busy = ClusterView { operation: Some(OperationId::from_random([1; 10])), ..ready.clone() };
         for blocked in [busy, view(2, [(1000, 100); 3])] {
-            assert_eq!(after(59, &blocked), Decision::Wait);
-            assert!(matches!(after(60, &blocked), Decision::Skip(_)));
+            assert_eq!(decision_after(59, &blocked), Decision::Wait);
+            assert!(matches!(decision_after(60, &blocked), Decision::Skip(_)));
         }
-        assert!(matches!((after(59, &ready), after(60, &ready)), (Decision::Start(_), Decision::Skip(_))));
+        assert!(matches!(
+            (decision_after(59, &ready), decision_after(60, &ready)),
+            (Decision::Start(_), Decision::Skip(_))
+        ));
     }
 }

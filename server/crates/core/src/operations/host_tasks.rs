@@ -2,7 +2,7 @@
 //! as a `finish_removal` operation if all checks pass; otherwise it waits for a user.
 
 use crate::{
-    audit::{AuditDraft, CONSOLE},
+    audit::{AuditDraft, CONSOLE_ACTOR},
     error::{CoreError, chain},
     jobs::Jobs,
     operations::Operations,
@@ -14,7 +14,7 @@ use quorate_domain::{
     host::HostSummary,
     host_task::{FinishRemovalParams, HostTask},
     live::LiveMessage,
-    operation::{Choice, OperationParams, OperationState},
+    operation::{OperationAction, OperationParams, OperationState},
     plan::Verdict,
 };
 use quorate_operations::Plan;
@@ -23,100 +23,102 @@ use std::{collections::HashMap, time::Duration};
 use tokio::time::Instant;
 
 /// How often open tasks are looked at.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// A host that stays away, or where something is wrong, is asked this seldom in the end.
-const SELDOM: Duration = Duration::from_secs(60);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// What is to be done about a task now, as far as the console's own rows say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Turn {
+enum TaskState {
     /// An operation works on the host.
     Claimed,
     /// The host carries a member again: what the old one left is the new one's.
-    Void,
+    Obsolete,
     /// It is of before this database was restored from a copy: it may be done, or undone on purpose, since.
     Restored,
     /// A fence is under way, or rests stuck: an etcd that may serve old data is not left to whoever looks in by chance.
     Fencing,
     /// It was tried, and a person ended that: the next try is a person's, too.
-    Tried,
+    StoppedByUser,
     /// The host is asked.
     Due,
 }
 
 /// What came of looking at a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Outcome {
+enum TaskOutcome {
     /// Nothing to ask the host for now.
-    Settled,
+    Idle,
     /// The host is away.
-    Away,
+    Unreachable,
     /// The host is back, and something is wrong.
-    Refused,
+    Blocked,
     /// The operation that does it works.
-    UnderWay,
+    Running,
     /// It had got stuck, and was told to go on.
-    TriedAgain,
+    Retried,
 }
 
 /// When each task may be tried next.
-pub(super) type Pauses = tokio::sync::Mutex<HashMap<HostTaskId, Pause>>;
+pub(super) type Backoffs = tokio::sync::Mutex<HashMap<HostTaskId, Backoff>>;
 
 /// How long a host is left alone.
-pub(super) struct Pause {
+pub(super) struct Backoff {
     until: Instant,
-    length: Duration,
+    delay: Duration,
 }
 
-fn turn(task: &HostTask, host: &HostSummary, restored: bool) -> Turn {
+fn task_state(task: &HostTask, host: &HostSummary, restored: bool) -> TaskState {
     match (&host.operation, &host.cluster, &task.attempt) {
-        (Some(by), _, Some(own)) if task.rescued && by == own && !restored => Turn::Fencing,
-        (Some(_), ..) => Turn::Claimed,
-        (None, Some(_), _) => Turn::Void,
-        (None, None, _) if restored => Turn::Restored,
-        (None, None, Some(_)) => Turn::Tried,
-        (None, None, None) => Turn::Due,
+        (Some(claimed_by), _, Some(attempt)) if task.fences_member && claimed_by == attempt && !restored => {
+            TaskState::Fencing
+        }
+        (Some(_), ..) => TaskState::Claimed,
+        (None, Some(_), _) => TaskState::Obsolete,
+        (None, None, _) if restored => TaskState::Restored,
+        (None, None, Some(_)) => TaskState::StoppedByUser,
+        (None, None, None) => TaskState::Due,
     }
 }
 
 /// The next pause after `outcome`: longer each time, and none when there was nothing to wait for. A fence is not put off: each
 /// second that its host is back is one in which old data is served. Only one that gets stuck again and again is tried less often.
-fn next_pause(before: Option<Duration>, outcome: Outcome, fence: bool) -> Option<Duration> {
-    let longer = || before.map_or(LOOK_EVERY, |length| (length * 2).clamp(LOOK_EVERY, SELDOM));
+fn next_delay(previous: Option<Duration>, outcome: TaskOutcome, is_fence: bool) -> Option<Duration> {
+    let increased = || previous.map_or(POLL_INTERVAL, |delay| (delay * 2).clamp(POLL_INTERVAL, MAX_BACKOFF));
     match outcome {
-        Outcome::Settled => None,
-        Outcome::UnderWay => before,
-        Outcome::TriedAgain => Some(longer()),
-        _ if fence => Some(Duration::ZERO),
-        Outcome::Away => Some(longer()),
-        Outcome::Refused => Some(SELDOM),
+        TaskOutcome::Idle => None,
+        TaskOutcome::Running => previous,
+        TaskOutcome::Retried => Some(increased()),
+        _ if is_fence => Some(Duration::ZERO),
+        TaskOutcome::Unreachable => Some(increased()),
+        TaskOutcome::Blocked => Some(MAX_BACKOFF),
     }
 }
 
 /// Why the console does not start `plan` by itself; none when every check passes. A warning is for a person to read.
-fn reason(plan: &Plan) -> Option<String> {
+fn blocking_reason(plan: &Plan) -> Option<String> {
     let check = plan.checks.iter().find(|check| check.verdict != Verdict::Pass)?;
-    Some(format!("{}. {}", check.answer, check.advice))
+    Some(format!("{}. {}", check.message, check.advice))
 }
 
 impl Operations {
     pub(crate) fn start_host_task_job(&self, jobs: &Jobs) {
-        jobs.every("host_task", LOOK_EVERY, self, |service| async move { service.run_due_host_tasks().await });
+        jobs.every("host_task", POLL_INTERVAL, self, |service| async move { service.run_due_host_tasks().await });
     }
 
     async fn run_due_host_tasks(&self) -> Result<(), CoreError> {
         let tasks = self.store.host_tasks().await?;
-        self.show_unfenced(&tasks);
-        let mut pauses = self.host_task_pauses.lock().await;
-        pauses.retain(|id, _| tasks.iter().any(|task| task.id == *id));
+        self.publish_unfenced(&tasks);
+        let mut backoffs = self.host_task_backoffs.lock().await;
+        backoffs.retain(|id, _| tasks.iter().any(|task| task.id == *id));
         let now = Instant::now();
-        let rested = |task: &HostTask| pauses.get(&task.id).is_none_or(|pause| pause.until <= now);
-        let due: Vec<HostTask> = tasks.into_iter().filter(rested).collect();
-        let outcomes = join_all(due.iter().map(|task| self.look_at_task(task))).await;
+        let is_due = |task: &HostTask| backoffs.get(&task.id).is_none_or(|backoff| backoff.until <= now);
+        let due: Vec<HostTask> = tasks.into_iter().filter(is_due).collect();
+        let outcomes = join_all(due.iter().map(|task| self.process_task(task))).await;
         for (task, outcome) in due.into_iter().zip(outcomes) {
-            match next_pause(pauses.get(&task.id).map(|pause| pause.length), outcome, task.rescued) {
-                Some(length) => pauses.insert(task.id, Pause { until: Instant::now() + length, length }),
-                None => pauses.remove(&task.id),
+            match next_delay(backoffs.get(&task.id).map(|backoff| backoff.delay), outcome, task.fences_member) {
+                Some(delay) => backoffs.insert(task.id, Backoff { until: Instant::now() + delay, delay }),
+                None => backoffs.remove(&task.id),
             };
         }
         Ok(())
@@ -129,7 +131,7 @@ impl Operations {
     pub async fn host_tasks(&self, permit: &Permit<act::ViewHosts>, id: &HostId) -> Result<Vec<HostTask>, CoreError> {
         self.hosts.host_summary(id).await?;
         let mut tasks = self.store.host_tasks_of(id).await?;
-        tasks.retain(|task| permit.actor().rights.sees(&task.cluster));
+        tasks.retain(|task| permit.actor().rights.can_see(&task.cluster));
         Ok(tasks)
     }
 
@@ -145,7 +147,7 @@ impl Operations {
     ///
     /// # Errors
     /// `NotFound`, or `Conflict` while an operation works on the host.
-    pub async fn forget_host_task(
+    pub async fn discard_host_task(
         &self,
         permit: &Permit<act::ManageHosts>,
         host: &HostId,
@@ -153,19 +155,19 @@ impl Operations {
     ) -> Result<(), CoreError> {
         let row = self.hosts.host_summary(host).await?;
         let task = self.store.host_task(id).await?;
-        let mine = |task: &HostTask| task.host == *host && permit.actor().rights.sees(&task.cluster);
-        let task = task.filter(mine);
+        let is_visible = |task: &HostTask| task.host == *host && permit.actor().rights.can_see(&task.cluster);
+        let task = task.filter(is_visible);
         let task = task.ok_or_else(|| CoreError::not_found("task", id))?;
-        if let Some(by) = &row.operation {
+        if let Some(operation) = &row.operation {
             return Err(CoreError::conflict(format!(
-                "Operation {by} is in progress on {}; wait for it to finish",
+                "Operation {operation} is in progress on {}; wait for it to finish",
                 row.name
             )));
         }
-        self.drop_task(&task, AuditDraft::by(permit.actor(), "host_task.forget", &row.name)).await
+        self.delete_task(&task, AuditDraft::by(permit.actor(), "host_task.forget", &row.name)).await
     }
 
-    async fn drop_task(&self, task: &HostTask, draft: AuditDraft) -> Result<(), CoreError> {
+    async fn delete_task(&self, task: &HostTask, draft: AuditDraft) -> Result<(), CoreError> {
         let detail = format!("{} of {}, data in {}", task.member, task.cluster_name, task.data_dir);
         let mut tx = self.store.begin().await?;
         tx.delete_host_task(&task.id).await?;
@@ -176,11 +178,11 @@ impl Operations {
     }
 
     /// Says with each cluster which hosts are not fenced, of all that is left to be done on hosts.
-    fn show_unfenced(&self, tasks: &[HostTask]) {
+    fn publish_unfenced(&self, tasks: &[HostTask]) {
         let Ok(live) = self.live() else { return };
         for view in live.views() {
-            let of = |task: &&HostTask| task.rescued && task.cluster == view.id;
-            let hosts: Vec<String> = tasks.iter().filter(of).map(|task| task.host_name.clone()).collect();
+            let is_pending_fence = |task: &&HostTask| task.fences_member && task.cluster == view.id;
+            let hosts: Vec<String> = tasks.iter().filter(is_pending_fence).map(|task| task.host_name.clone()).collect();
             if hosts != view.unfenced {
                 live.set_unfenced(&view.id, hosts);
             }
@@ -190,109 +192,110 @@ impl Operations {
     /// The same now: a task came or went.
     pub(crate) async fn tasks_changed(&self, host: &HostId) {
         match self.store.host_tasks().await {
-            Ok(tasks) => self.show_unfenced(&tasks),
+            Ok(tasks) => self.publish_unfenced(&tasks),
             Err(error) => tracing::warn!(error = chain(&error), "cannot read host tasks"),
         }
         self.publish(LiveMessage::HostChanged { host: host.clone() });
     }
 
-    async fn look_at_task(&self, task: &HostTask) -> Outcome {
+    async fn process_task(&self, task: &HostTask) -> TaskOutcome {
         match self.advance_task(task).await {
             Ok(outcome) => outcome,
             Err(error) => {
                 tracing::warn!(task = %task.id, error = chain(&error), "cannot process a host task");
-                Outcome::Refused
+                TaskOutcome::Blocked
             }
         }
     }
 
-    async fn advance_task(&self, task: &HostTask) -> Result<Outcome, CoreError> {
-        let Some(host) = self.store.host(&task.host).await? else { return Ok(Outcome::Settled) };
+    async fn advance_task(&self, task: &HostTask) -> Result<TaskOutcome, CoreError> {
+        let Some(host) = self.store.host(&task.host).await? else { return Ok(TaskOutcome::Idle) };
         // After the host: an operation that ended in between has closed its task before it freed the host.
-        let Some(task) = self.store.host_task(&task.id).await? else { return Ok(Outcome::Settled) };
-        let restored = self.backups.waits_since_restore(&task.id).await?;
-        match turn(&task, &host, restored) {
-            Turn::Claimed => Ok(Outcome::Settled),
-            Turn::Restored => {
-                let why = "The console was restored from a backup, so this task may be out of date. Check the host, then \
+        let Some(task) = self.store.host_task(&task.id).await? else { return Ok(TaskOutcome::Idle) };
+        let restored = self.backups.predates_restore(&task.id).await?;
+        match task_state(&task, &host, restored) {
+            TaskState::Claimed => Ok(TaskOutcome::Idle),
+            TaskState::Restored => {
+                let reason = "The console was restored from a backup, so this task may be out of date. Check the host, then \
                  retry or discard the task";
-                self.note_problem(&task, why).await?;
-                Ok(Outcome::Settled)
+                self.set_task_problem(&task, reason).await?;
+                Ok(TaskOutcome::Idle)
             }
-            Turn::Fencing => match self.stuck_fence(&task).await? {
-                None => Ok(Outcome::UnderWay),
-                Some(stuck) => match self.hosts.connected(&task.host).await {
-                    Ok(_) => self.fence_again(&stuck).await,
-                    Err(_) => Ok(Outcome::Away),
+            TaskState::Fencing => match self.paused_fence(&task).await? {
+                None => Ok(TaskOutcome::Running),
+                Some(paused) => match self.hosts.connected(&task.host).await {
+                    Ok(_) => self.retry_fence(&paused).await,
+                    Err(_) => Ok(TaskOutcome::Unreachable),
                 },
             },
-            Turn::Void => {
+            TaskState::Obsolete => {
                 // Registering the member has dropped it already; what is here was left at the same moment.
-                self.drop_task(&task, AuditDraft::by_console("host_task.void", &host.name)).await?;
-                Ok(Outcome::Settled)
+                self.delete_task(&task, AuditDraft::by_console("host_task.void", &host.name)).await?;
+                Ok(TaskOutcome::Idle)
             }
-            Turn::Tried => {
-                let why = "A user stopped the previous attempt before it finished. Retry or discard the task";
-                self.note_problem(&task, why).await?;
-                Ok(Outcome::Settled)
+            TaskState::StoppedByUser => {
+                let reason = "A user stopped the previous attempt before it finished. Retry or discard the task";
+                self.set_task_problem(&task, reason).await?;
+                Ok(TaskOutcome::Idle)
             }
-            Turn::Due => match self.hosts.connected(&task.host).await {
+            TaskState::Due => match self.hosts.connected(&task.host).await {
                 Ok(_) => self.try_task(&task).await,
-                Err(_) => Ok(Outcome::Away),
+                Err(_) => Ok(TaskOutcome::Unreachable),
             },
         }
     }
 
-    async fn try_task(&self, task: &HostTask) -> Result<Outcome, CoreError> {
+    async fn try_task(&self, task: &HostTask) -> Result<TaskOutcome, CoreError> {
         // A fence protects data, and is never put off.
-        if !task.rescued && self.clusters.maintenance_of(&task.cluster).await?.is_some() {
-            self.note_problem(task, "Waiting for the cluster's maintenance window to end").await?;
-            return Ok(Outcome::Refused);
+        if !task.fences_member && self.clusters.maintenance_of(&task.cluster).await?.is_some() {
+            self.set_task_problem(task, "Waiting for the cluster's maintenance window to end").await?;
+            return Ok(TaskOutcome::Blocked);
         }
         let params = OperationParams::FinishRemoval(FinishRemovalParams { task: task.id.clone() });
         let plan = self.engine()?.plan(params).await?;
-        if let Some(why) = reason(&plan) {
-            self.note_problem(task, &why).await?;
-            return Ok(Outcome::Refused);
+        if let Some(reason) = blocking_reason(&plan) {
+            self.set_task_problem(task, &reason).await?;
+            return Ok(TaskOutcome::Blocked);
         }
-        match self.accept(&plan, CONSOLE, AuditDraft::by_console("operation.start", &plan.title)).await {
+        match self.start_by_console(&plan, CONSOLE_ACTOR, AuditDraft::by_console("operation.start", &plan.title)).await
+        {
             Ok(operation) => {
                 tracing::info!(%operation, host = %task.host, "host is reachable again; finishing the member removal");
-                Ok(Outcome::Settled)
+                Ok(TaskOutcome::Idle)
             }
             // Somebody claimed the host since the plan was made.
-            Err(CoreError::Problem(Problem { kind: ProblemKind::Conflict, .. })) => Ok(Outcome::Settled),
+            Err(CoreError::Problem(Problem { kind: ProblemKind::Conflict, .. })) => Ok(TaskOutcome::Idle),
             Err(error) => Err(error),
         }
     }
 
     /// The operation that fences, if it rests stuck.
-    async fn stuck_fence(&self, task: &HostTask) -> Result<Option<OperationRow>, CoreError> {
-        let Some(own) = &task.attempt else { return Ok(None) };
-        let row = self.store.operation(own).await?;
+    async fn paused_fence(&self, task: &HostTask) -> Result<Option<OperationRow>, CoreError> {
+        let Some(attempt) = &task.attempt else { return Ok(None) };
+        let row = self.store.operation(attempt).await?;
         Ok(row.filter(|row| row.state == OperationState::Stuck))
     }
 
     /// Lets it go on from the step that failed.
-    async fn fence_again(&self, stuck: &OperationRow) -> Result<Outcome, CoreError> {
-        let draft = AuditDraft::by_console("operation.retry", &stuck.title);
-        match self.steer_by(stuck, Choice::Retry, CONSOLE, draft).await {
+    async fn retry_fence(&self, paused: &OperationRow) -> Result<TaskOutcome, CoreError> {
+        let draft = AuditDraft::by_console("operation.retry", &paused.title);
+        match self.apply_action_as(paused, OperationAction::Retry, CONSOLE_ACTOR, draft).await {
             // A person decided in the same moment.
-            Err(CoreError::Problem(Problem { kind: ProblemKind::Conflict, .. })) => Ok(Outcome::Settled),
+            Err(CoreError::Problem(Problem { kind: ProblemKind::Conflict, .. })) => Ok(TaskOutcome::Idle),
             Err(error) => Err(error),
             Ok(()) => {
-                tracing::info!(operation = %stuck.id, "retrying a paused fencing operation");
-                Ok(Outcome::TriedAgain)
+                tracing::info!(operation = %paused.id, "retrying a paused fencing operation");
+                Ok(TaskOutcome::Retried)
             }
         }
     }
 
-    async fn note_problem(&self, task: &HostTask, why: &str) -> Result<(), CoreError> {
-        if task.problem == why {
+    async fn set_task_problem(&self, task: &HostTask, reason: &str) -> Result<(), CoreError> {
+        if task.problem == reason {
             return Ok(());
         }
         let mut tx = self.store.begin().await?;
-        tx.set_host_task_problem(&task.id, why).await?;
+        tx.set_host_task_problem(&task.id, reason).await?;
         tx.commit().await?;
         self.publish(LiveMessage::HostChanged { host: task.host.clone() });
         Ok(())

@@ -3,7 +3,7 @@
 
 use crate::{
     error::{CoreError, chain},
-    keys::KEPT_MILLIS,
+    keys::KEY_FILE_RETENTION_MILLIS,
     operations::Operations,
 };
 use quorate_domain::{
@@ -11,28 +11,28 @@ use quorate_domain::{
     cluster::ClusterRecord,
     host::HostSummary,
     host_task::HostTask,
+    json_u64::JsonU64,
     keys::{Key, KeyFile},
     live::LiveMessage,
     operation::{LogEntry, OperationSummary, OutputLine, Progress, StepState},
     pki::ClusterPki,
-    snapshots::{Content, Snapshot, SnapshotState},
-    wide::Wide,
+    snapshots::{ContentSummary, Snapshot, SnapshotState},
 };
 use quorate_etcd::{Access, content};
 use quorate_operations::{
     EngineEvents, Inventory,
     certificates::CertificateStore,
-    effect::{ClusterTarget, ClusterUpdate, HostPart, NewCluster, SshKeyWork},
+    effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork},
 };
 use quorate_remote::Target;
-use quorate_store::{KeptKeyFile, SnapshotFilter, StoreError};
+use quorate_store::{SnapshotFilter, StoreError, StoredKeyFile};
 use secrecy::SecretString;
 use std::path::{Path, PathBuf};
 use tokio::sync::mpsc;
 
 /// How many snapshots a rescue has to choose from, of so many that are looked at.
-const OFFERED: usize = 20;
-const LOOKED_AT: u32 = 500;
+const MAX_SNAPSHOTS_OFFERED: usize = 20;
+const MAX_SNAPSHOTS_SCANNED: u32 = 500;
 
 /// The engine's view of the console.
 pub(crate) struct ConsoleInventory(Operations);
@@ -43,7 +43,7 @@ impl ConsoleInventory {
     }
 }
 
-fn words(error: impl std::error::Error) -> String {
+fn error_message(error: impl std::error::Error) -> String {
     chain(&error)
 }
 
@@ -61,7 +61,7 @@ impl Inventory for ConsoleInventory {
         self.0.store.host(host).await
     }
 
-    async fn cluster_named(&self, name: &str) -> Result<bool, StoreError> {
+    async fn cluster_name_exists(&self, name: &str) -> Result<bool, StoreError> {
         Ok(self.0.store.cluster_by_name(name).await?.is_some())
     }
 
@@ -73,16 +73,16 @@ impl Inventory for ConsoleInventory {
         self.0.store.clusters().await
     }
 
-    async fn worked_on(&self, host: &HostId) -> Result<bool, StoreError> {
-        self.0.store.worked_on(host).await
+    async fn has_modified_host(&self, host: &HostId) -> Result<bool, StoreError> {
+        self.0.store.was_ever_claimed(host).await
     }
 
-    async fn access(&self, id: &SecretId) -> Result<Access, String> {
-        self.0.clusters.access(id).await
+    async fn credentials(&self, id: &SecretId) -> Result<Access, String> {
+        self.0.clusters.load_credentials(id).await
     }
 
     async fn pki(&self, cluster: &ClusterId) -> Result<ClusterPki, String> {
-        self.0.pki.stored(cluster).await.map_err(words)
+        self.0.pki.stored(cluster).await.map_err(error_message)
     }
 
     fn certificate_store(&self) -> Option<&dyn CertificateStore> {
@@ -96,21 +96,21 @@ impl Inventory for ConsoleInventory {
         user: &str,
         password: SecretString,
     ) -> Result<(), String> {
-        let store = move |material: &mut quorate_etcd::Material| {
+        let store = move |material: &mut quorate_etcd::RawCredentials| {
             if material.user.trim() != user {
                 (material.user, material.password) = (user.to_owned(), password);
             }
             Ok(())
         };
-        self.0.clusters.update_access(cluster, id, store).await.map_err(words)
+        self.0.clusters.update_access(cluster, id, store).await.map_err(error_message)
     }
 
-    fn key_changed(&self, host: &HostId) {
-        self.0.hosts.look_again(host);
+    fn report_host_key_change(&self, host: &HostId) {
+        self.0.hosts.inspect_in_background(host);
     }
 
     async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), String> {
-        let record = record(id, new, self.now());
+        let record = new_cluster_record(id, new, self.now());
         // The cluster is already running, so missing backup storage must not fail the install.
         let daily = if new.daily_backup {
             let schedule = self.0.backups.daily_schedule(&record).await;
@@ -122,23 +122,23 @@ impl Inventory for ConsoleInventory {
         } else {
             None
         };
-        let mut tx = self.0.store.begin().await.map_err(words)?;
-        let inserted = tx.insert_cluster(&record).await.map_err(words)?;
+        let mut tx = self.0.store.begin().await.map_err(error_message)?;
+        let inserted = tx.insert_cluster(&record).await.map_err(error_message)?;
         // A retried step finds the cluster already registered and must not add a second schedule.
         if let Some((schedule, audit)) = daily.filter(|_| inserted) {
-            tx.insert_schedule(&schedule).await.map_err(words)?;
-            audit.write(&mut tx, record.created_at).await.map_err(words)?;
+            tx.insert_schedule(&schedule).await.map_err(error_message)?;
+            audit.write(&mut tx, record.created_at).await.map_err(error_message)?;
         }
-        tx.commit().await.map_err(words)?;
-        self.0.clusters.watch_cluster(record).map_err(words)
+        tx.commit().await.map_err(error_message)?;
+        self.0.clusters.watch_cluster(record).map_err(error_message)
     }
 
-    async fn forget_cluster(&self, id: &ClusterId) -> Result<(), String> {
-        let mut tx = self.0.store.begin().await.map_err(words)?;
-        tx.take_back_cluster(id).await.map_err(words)?;
-        tx.commit().await.map_err(words)?;
-        self.0.live().map_err(words)?.forget(id);
-        self.0.keys.forget(id);
+    async fn unregister_cluster(&self, id: &ClusterId) -> Result<(), String> {
+        let mut tx = self.0.store.begin().await.map_err(error_message)?;
+        tx.unregister_cluster(id).await.map_err(error_message)?;
+        tx.commit().await.map_err(error_message)?;
+        self.0.live().map_err(error_message)?.remove(id);
+        self.0.keys.evict_cluster(id);
         Ok(())
     }
 
@@ -148,37 +148,41 @@ impl Inventory for ConsoleInventory {
 
     async fn update_cluster(&self, id: &ClusterId, update: &ClusterUpdate) -> Result<(), String> {
         let ClusterUpdate { members, quota, token, scheme, access, version } = update;
-        let (store, live) = (&self.0.store, self.0.live().map_err(words)?);
+        let (store, live) = (&self.0.store, self.0.live().map_err(error_message)?);
         let current = async || {
-            store.cluster(id).await.map_err(words)?.ok_or_else(|| format!("Cluster {id} is not in the inventory"))
+            store
+                .cluster(id)
+                .await
+                .map_err(error_message)?
+                .ok_or_else(|| format!("Cluster {id} is not in the inventory"))
         };
         let before = current().await?;
-        let mut tx = store.begin().await.map_err(words)?;
+        let mut tx = store.begin().await.map_err(error_message)?;
         if let Some(members) = members.as_ref().filter(|members| **members != before.members) {
-            tx.set_cluster_members(id, members).await.map_err(words)?;
+            tx.set_cluster_members(id, members).await.map_err(error_message)?;
         }
-        tx.update_cluster(id, *quota, token.as_deref()).await.map_err(words)?;
-        tx.set_cluster_tls(id, *scheme, access.as_ref()).await.map_err(words)?;
+        tx.update_cluster(id, *quota, token.as_deref()).await.map_err(error_message)?;
+        tx.set_cluster_tls(id, *scheme, access.as_ref()).await.map_err(error_message)?;
         if let Some(version) = version {
-            tx.set_cluster_version(id, *version).await.map_err(words)?;
+            tx.set_cluster_version(id, *version).await.map_err(error_message)?;
         }
         if token.is_some() {
             // A new token means restored data, which the key index would notice only at its next reconnection.
-            self.0.keys.forget(id);
+            self.0.keys.evict_cluster(id);
         }
-        tx.commit().await.map_err(words)?;
+        tx.commit().await.map_err(error_message)?;
         let record = current().await?;
-        self.0.clusters.look_at_units_soon(&record);
+        self.0.clusters.poll_units_soon(&record);
         live.set_record(record);
         if access.is_some() {
             live.reconnect(id);
-            self.0.keys.forget(id);
+            self.0.keys.evict_cluster(id);
         }
         Ok(())
     }
 
     async fn backup_storage_problem(&self) -> Option<String> {
-        match self.0.backups.sound_vault().await {
+        match self.0.backups.healthy_vault().await {
             Ok(row) if row.vault.problem.is_empty() => None,
             Ok(row) => Some(format!("backup storage {} has an error: {}", row.vault.name, row.vault.problem)),
             Err(_) => Some("no backup storage is available".into()),
@@ -198,12 +202,17 @@ impl Inventory for ConsoleInventory {
         self.0.store.host_task(id).await
     }
 
-    async fn tokens_before(&self, task: &HostTask) -> Result<Vec<String>, StoreError> {
-        self.0.store.tokens_before(task).await
+    async fn earlier_cluster_tokens(&self, task: &HostTask) -> Result<Vec<String>, StoreError> {
+        self.0.store.earlier_cluster_tokens(task).await
     }
 
-    async fn leave_host_task(&self, by: &OperationId, cluster: &ClusterId, part: &HostPart) -> Result<(), String> {
-        let HostPart { host, host_name, cluster_name, member, peer_url, data_dir, layout, cluster_token, token } =
+    async fn create_host_task(
+        &self,
+        operation_id: &OperationId,
+        cluster: &ClusterId,
+        part: &HostCleanup,
+    ) -> Result<(), String> {
+        let HostCleanup { host, host_name, cluster_name, member, peer_url, data_dir, layout, cluster_token, token } =
             part.clone();
         let task = HostTask {
             id: HostTaskId::from_random(self.random()),
@@ -217,23 +226,23 @@ impl Inventory for ConsoleInventory {
             layout,
             cluster_token,
             token,
-            left_by: by.clone(),
-            rescued: false,
+            created_by_operation: operation_id.clone(),
+            fences_member: false,
             attempt: None,
             problem: String::new(),
             created_at: self.now(),
         };
-        let mut tx = self.0.store.begin().await.map_err(words)?;
-        tx.leave_host_task(&task).await.map_err(words)?;
-        tx.commit().await.map_err(words)?;
+        let mut tx = self.0.store.begin().await.map_err(error_message)?;
+        tx.insert_host_task(&task).await.map_err(error_message)?;
+        tx.commit().await.map_err(error_message)?;
         self.0.tasks_changed(&task.host).await;
         Ok(())
     }
 
-    async fn close_host_task(&self, part: &HostPart) -> Result<(), String> {
-        let mut tx = self.0.store.begin().await.map_err(words)?;
-        tx.close_host_task(&part.host, &part.data_dir, &part.token).await.map_err(words)?;
-        tx.commit().await.map_err(words)?;
+    async fn close_host_task(&self, part: &HostCleanup) -> Result<(), String> {
+        let mut tx = self.0.store.begin().await.map_err(error_message)?;
+        tx.close_host_task(&part.host, &part.data_dir, &part.token).await.map_err(error_message)?;
+        tx.commit().await.map_err(error_message)?;
         self.0.tasks_changed(&part.host).await;
         Ok(())
     }
@@ -249,104 +258,114 @@ impl Inventory for ConsoleInventory {
         self.0.backups.fetch_snapshot(id, to).await
     }
 
-    async fn save_snapshot(&self, by: &OperationId, cluster: &ClusterId, member: &str) -> Result<Snapshot, String> {
-        self.0.backups.save_snapshot(by, cluster, member).await
+    async fn save_snapshot(
+        &self,
+        operation_id: &OperationId,
+        cluster: &ClusterId,
+        member: &str,
+    ) -> Result<Snapshot, String> {
+        self.0.backups.save_snapshot(operation_id, cluster, member).await
     }
 
-    async fn content(&self, cluster: &ClusterTarget, member: &str, revision: Option<Wide>) -> Result<Content, String> {
-        let found = cluster.members.iter().find(|known| known.name == member);
-        let found = found.ok_or_else(|| format!("{member} is not a member of {}", cluster.name))?;
-        let engine = self.0.engine().map_err(words)?;
-        let client = engine.planner().client(cluster, found).await?;
+    async fn scan_content(
+        &self,
+        cluster: &ClusterTarget,
+        member: &str,
+        revision: Option<JsonU64>,
+    ) -> Result<ContentSummary, String> {
+        let target = cluster.members.iter().find(|candidate| candidate.name == member);
+        let target = target.ok_or_else(|| format!("{member} is not a member of {}", cluster.name))?;
+        let engine = self.0.engine().map_err(error_message)?;
+        let client = engine.planner().client(cluster, target).await?;
         let read = match content(&client, revision).await {
             // Whoever compacts its history leaves nothing older to be compared than what is there now.
             // etcdutl bumps from the last stored key, so a restored cluster can also start below `revision`.
-            Err(error) if error.is_compacted() || error.is_ahead() => content(&client, None).await,
+            Err(error) if error.is_compacted() || error.is_future_revision() => content(&client, None).await,
             read => read,
         };
         Ok(read.map_err(|error| error.to_string())?.content)
     }
 
-    async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, Wide)>, StoreError> {
+    async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
         self.0.store.revision_marks(cluster).await
     }
 
-    async fn good_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError> {
+    async fn usable_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError> {
         let (cluster, state) = (Some(cluster.clone()), Some(SnapshotState::Good));
         let filter = SnapshotFilter { cluster, state, ..SnapshotFilter::default() };
-        let mut all = self.0.store.snapshots(&filter, LOOKED_AT).await?;
+        let mut snapshots = self.0.store.snapshots(&filter, MAX_SNAPSHOTS_SCANNED).await?;
         // How old a file is that somebody brought is not known.
-        all.sort_by_key(|snapshot| snapshot.taken_at().is_none());
-        all.truncate(OFFERED);
-        Ok(all)
+        snapshots.sort_by_key(|snapshot| snapshot.taken_at().is_none());
+        snapshots.truncate(MAX_SNAPSHOTS_OFFERED);
+        Ok(snapshots)
     }
 
-    fn vault_scratch(&self) -> PathBuf {
-        self.0.backups.scratch()
+    fn vault_scratch_dir(&self) -> PathBuf {
+        self.0.backups.scratch_dir()
     }
 
-    async fn key_file(&self, id: &KeyFileId) -> Result<Option<KeptKeyFile>, String> {
-        self.0.store.key_file(id, self.now()).await.map_err(words)
+    async fn key_file(&self, id: &KeyFileId) -> Result<Option<StoredKeyFile>, String> {
+        self.0.store.key_file(id, self.now()).await.map_err(error_message)
     }
 
     async fn key_file_part(&self, id: &KeyFileId, number: u32) -> Result<SecretString, String> {
-        self.0.store.key_file_part(id, number).await.map_err(words)
+        self.0.store.key_file_part(id, number).await.map_err(error_message)
     }
 
-    async fn begin_key_file(
+    async fn start_key_file(
         &self,
         id: &KeyFileId,
         cluster: &ClusterId,
-        by: &OperationId,
-        why: &str,
+        operation_id: &OperationId,
+        reason: &str,
     ) -> Result<(), String> {
         let file = KeyFile {
             id: id.clone(),
             cluster: cluster.clone(),
             name: "keys.ndjson".into(),
-            bytes: Wide(0),
-            keys: Wide(0),
+            bytes: JsonU64(0),
+            keys: JsonU64(0),
             at: self.now(),
-            actor: by.to_string(),
-            why: why.to_owned(),
-            until: self.now().plus_millis(KEPT_MILLIS),
+            actor: operation_id.to_string(),
+            origin: reason.to_owned(),
+            until: self.now().plus_millis(KEY_FILE_RETENTION_MILLIS),
             parsed: None,
         };
-        let mut tx = self.0.store.begin().await.map_err(words)?;
+        let mut tx = self.0.store.begin().await.map_err(error_message)?;
         // What is kept is the way back: it is refused before anything is changed, and never once it was begun.
-        self.0.keys.make_room(&mut tx, cluster, by.as_str(), 0).await.map_err(|full| {
-            let Problem { title, detail, .. } = full.into();
+        self.0.keys.free_key_file_space(&mut tx, cluster, operation_id.as_str(), 0).await.map_err(|error| {
+            let Problem { title, detail, .. } = error.into();
             format!("{title}. {detail}")
         })?;
-        tx.begin_key_file(&file).await.map_err(words)?;
-        tx.commit().await.map_err(words)
+        tx.start_key_file(&file).await.map_err(error_message)?;
+        tx.commit().await.map_err(error_message)
     }
 
     async fn add_key_file_part(&self, id: &KeyFileId, number: u32, text: SecretString) -> Result<(), String> {
-        let mut tx = self.0.store.begin().await.map_err(words)?;
-        tx.insert_key_file_part(id, number, &text).await.map_err(words)?;
-        tx.commit().await.map_err(words)
+        let mut tx = self.0.store.begin().await.map_err(error_message)?;
+        tx.insert_key_file_part(id, number, &text).await.map_err(error_message)?;
+        tx.commit().await.map_err(error_message)
     }
 
-    async fn end_key_file(&self, id: &KeyFileId, parts: u32, size: (u64, u64), prefix: &Key) -> Result<(), String> {
-        let until = self.now().plus_millis(KEPT_MILLIS);
-        let mut tx = self.0.store.begin().await.map_err(words)?;
-        tx.end_key_file(id, parts, size, prefix, until).await.map_err(words)?;
-        tx.commit().await.map_err(words)
+    async fn finish_key_file(&self, id: &KeyFileId, parts: u32, size: (u64, u64), prefix: &Key) -> Result<(), String> {
+        let until = self.now().plus_millis(KEY_FILE_RETENTION_MILLIS);
+        let mut tx = self.0.store.begin().await.map_err(error_message)?;
+        tx.finish_key_file(id, parts, size, prefix, until).await.map_err(error_message)?;
+        tx.commit().await.map_err(error_message)
     }
 
-    async fn ssh_keys_before(&self) -> Result<Vec<SshKeyId>, StoreError> {
+    async fn previous_ssh_keys(&self) -> Result<Vec<SshKeyId>, StoreError> {
         let rows = self.0.store.ssh_keys().await?.into_iter();
         Ok(rows.filter(|row| row.own_until.is_some()).map(|row| row.id).collect())
     }
 
-    async fn ssh_key_work(
+    async fn run_ssh_key_work(
         &self,
-        by: &OperationId,
+        operation_id: &OperationId,
         host: Option<&HostId>,
         work: SshKeyWork,
     ) -> Result<Vec<String>, String> {
-        self.0.hosts.ssh_key_work(by, host, work).await.map_err(words)
+        self.0.hosts.run_rotation_step(operation_id, host, work).await.map_err(error_message)
     }
 
     fn now(&self) -> Timestamp {
@@ -370,7 +389,7 @@ impl Inventory for ConsoleInventory {
     }
 }
 
-fn record(id: &ClusterId, new: &NewCluster, created_at: Timestamp) -> ClusterRecord {
+fn new_cluster_record(id: &ClusterId, new: &NewCluster, created_at: Timestamp) -> ClusterRecord {
     ClusterRecord {
         id: id.clone(),
         name: new.name.clone(),
@@ -389,27 +408,27 @@ fn record(id: &ClusterId, new: &NewCluster, created_at: Timestamp) -> ClusterRec
 /// Turns the engine's news into messages for open tabs, in the order in which they came.
 pub(crate) struct Broadcast {
     service: Operations,
-    news: mpsc::UnboundedSender<(OperationId, Option<LogEntry>, Vec<StepState>)>,
+    sender: mpsc::UnboundedSender<(OperationId, Option<LogEntry>, Vec<StepState>)>,
 }
 
 impl Broadcast {
     /// Within a runtime; its task ends with the engine that holds it.
     pub(crate) fn new(service: Operations) -> Self {
-        let (news, mut come) = mpsc::unbounded_channel();
-        let teller = service.clone();
+        let (sender, mut receiver) = mpsc::unbounded_channel();
+        let publisher = service.clone();
         tokio::spawn(async move {
-            while let Some((id, entry, steps)) = come.recv().await {
-                teller.tell_moved(&id, entry, steps).await;
+            while let Some((id, entry, steps)) = receiver.recv().await {
+                publisher.publish_progress(&id, entry, steps).await;
             }
         });
-        Self { service, news }
+        Self { service, sender }
     }
 }
 
 impl EngineEvents for Broadcast {
-    fn moved(&self, operation: &OperationId, entry: Option<&LogEntry>, progress: &Progress) {
+    fn progress_changed(&self, operation: &OperationId, entry: Option<&LogEntry>, progress: &Progress) {
         // The receiver ends with the process only.
-        let _ = self.news.send((operation.clone(), entry.cloned(), progress.steps.clone()));
+        let _ = self.sender.send((operation.clone(), entry.cloned(), progress.steps.clone()));
     }
 
     fn output(&self, operation: &OperationId, lines: &[OutputLine]) {
@@ -419,10 +438,10 @@ impl EngineEvents for Broadcast {
 
 impl Operations {
     /// At boot: tabs and clusters know of what an ended console left, also of what rests and waits for a person.
-    pub(crate) async fn show_unfinished(&self) -> Result<(), CoreError> {
+    pub(crate) async fn publish_unfinished(&self) -> Result<(), CoreError> {
         for row in self.store.unfinished_operations().await? {
             let summary = self.operation_summary(&row.id).await?;
-            self.note_on_cluster(&summary);
+            self.update_cluster_view(&summary);
             let log = self.store.log(&row.id).await?;
             let steps = Progress::replay(row.step_count as usize, &log).map(|p| p.steps).unwrap_or_default();
             self.publish(LiveMessage::Operation { summary, steps, entry: None });
@@ -431,19 +450,19 @@ impl Operations {
     }
 
     /// The row is read back rather than carried along, so that a tab never sees more than the database holds.
-    async fn tell_moved(&self, id: &OperationId, entry: Option<LogEntry>, steps: Vec<StepState>) {
+    async fn publish_progress(&self, id: &OperationId, entry: Option<LogEntry>, steps: Vec<StepState>) {
         match self.operation_summary(id).await {
             Ok(summary) => {
-                self.note_on_cluster(&summary);
-                if !summary.state.unfinished() {
+                self.update_cluster_view(&summary);
+                if !summary.state.is_unfinished() {
                     if let Err(error) = self.backups.clear_scratch_of(id).await {
                         tracing::warn!(operation = %id, %error, "cannot remove the temporary snapshot files of an operation");
                     }
-                    self.look_at_units_of(summary.cluster.as_ref()).await;
+                    self.poll_units_of(summary.cluster.as_ref()).await;
                     self.hosts.refresh_facts_after(&summary).await;
                 }
-                if !summary.state.active() || entry.as_ref().is_none_or(|entry| entry.seq == 1) {
-                    self.tell_hosts_of(id).await;
+                if !summary.state.is_active() || entry.as_ref().is_none_or(|entry| entry.seq == 1) {
+                    self.publish_hosts_of(id).await;
                 }
                 self.publish(LiveMessage::Operation { summary, steps, entry });
             }
@@ -452,7 +471,7 @@ impl Operations {
     }
 
     /// Hosts say which operation works on them, and how it ended.
-    async fn tell_hosts_of(&self, id: &OperationId) {
+    async fn publish_hosts_of(&self, id: &OperationId) {
         match self.store.hosts_of_operation(id).await {
             Ok(hosts) => hosts.into_iter().for_each(|host| self.publish(LiveMessage::HostChanged { host })),
             Err(error) => {
@@ -462,10 +481,10 @@ impl Operations {
     }
 
     /// What an operation did to units is shown when it has ended, and not when their turn comes.
-    async fn look_at_units_of(&self, cluster: Option<&ClusterId>) {
+    async fn poll_units_of(&self, cluster: Option<&ClusterId>) {
         let Some(id) = cluster else { return };
         match self.store.cluster(id).await {
-            Ok(Some(record)) => self.clusters.look_at_units_soon(&record),
+            Ok(Some(record)) => self.clusters.poll_units_soon(&record),
             Ok(None) => {}
             Err(error) => {
                 tracing::warn!(cluster = %id, error = chain(&error), "cannot refresh the state of systemd units")
@@ -474,10 +493,10 @@ impl Operations {
     }
 
     /// A cluster's view names the unfinished operation that works on it.
-    fn note_on_cluster(&self, summary: &OperationSummary) {
+    fn update_cluster_view(&self, summary: &OperationSummary) {
         if let (Some(cluster), Ok(live)) = (&summary.cluster, self.live()) {
-            let working = summary.state.unfinished().then(|| summary.id.clone());
-            live.set_operation(cluster, working);
+            let unfinished = summary.state.is_unfinished().then(|| summary.id.clone());
+            live.set_operation(cluster, unfinished);
         }
     }
 }
@@ -485,14 +504,14 @@ impl Operations {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::a_console;
-    use quorate_domain::{cluster::Reach, install::InstallParams};
+    use crate::testing::test_console;
+    use quorate_domain::{cluster::ConnectionMode, install::InstallParams};
     use quorate_operations::effect::MemberTarget;
 
     #[tokio::test]
     async fn registration_creates_one_daily_schedule_only_when_requested() {
-        let (_dir, console) = a_console().await;
-        console.bring_up().await.expect("starts");
+        let (_dir, console) = test_console().await;
+        console.start().await.expect("starts");
         let inventory = ConsoleInventory::new(console.operations.clone());
         let defaults = InstallParams::new("demo", Vec::new());
         assert!(serde_json::to_value(&defaults).expect("JSON").get("daily_backup").is_none());
@@ -504,11 +523,11 @@ mod tests {
             let new = NewCluster {
                 name: format!("demo{number}"),
                 scheme: defaults.scheme,
-                reach: Reach::Ssh,
+                reach: ConnectionMode::Ssh,
                 version: defaults.version,
                 token: format!("token{number}"),
                 quota: defaults.quota,
-                members: vec![member.clone().record("/var/lib/etcd")],
+                members: vec![member.clone().into_record("/var/lib/etcd")],
                 adopted: false,
                 access: None,
                 daily_backup,
@@ -519,8 +538,10 @@ mod tests {
             inventory.register_cluster(&id, &new).await.expect("retried");
             let schedules = console.store.schedules_of(&id).await.expect("schedules");
             assert_eq!(schedules.len(), usize::from(daily_backup));
-            assert!(schedules.iter().all(|schedule| schedule.given.cron == "0 2 * * *" && schedule.next_at.is_some()));
-            inventory.forget_cluster(&id).await.expect("rolled back");
+            assert!(
+                schedules.iter().all(|schedule| schedule.settings.cron == "0 2 * * *" && schedule.next_at.is_some())
+            );
+            inventory.unregister_cluster(&id).await.expect("rolled back");
             assert!(console.store.schedules_of(&id).await.expect("schedules").is_empty());
         }
         console.stop().await;

@@ -1,16 +1,16 @@
 //! Redacts key names from plans for users whose key rules hide them. Only plans name keys; titles, logs and output have
 //! counts only.
 
-use crate::keys::{KeyPlace, places};
+use crate::keys::{KeyLocation, key_locations};
 use quorate_domain::{Action, Rights, plan::PlanView};
 
 /// Takes out of a plan on keys what they are called, unless `rights` let all of them be seen.
 pub(crate) fn redact(rights: &Rights, plan: &mut PlanView) {
-    let Some(places) = places(&plan.kind, &plan.params) else { return };
-    let sees = |place: &KeyPlace| rights.allows_key(Action::ViewKeys, &place.cluster, place.prefix.as_bytes());
+    let Some(ranges) = key_locations(&plan.kind, &plan.params) else { return };
+    let is_visible = |range: &KeyLocation| rights.allows_key(Action::ViewKeys, &range.cluster, range.prefix.as_bytes());
     // Parameters that do not say where the keys lie may be about any.
-    let all = if places.is_empty() { !rights.ruled() } else { places.iter().all(sees) };
-    if all {
+    let all_visible = if ranges.is_empty() { !rights.has_key_rules() } else { ranges.iter().all(is_visible) };
+    if all_visible {
         return;
     }
     let cluster = plan.params.get("cluster").cloned().unwrap_or_default();
@@ -31,7 +31,7 @@ pub(crate) fn redact(rights: &Rights, plan: &mut PlanView) {
 mod tests {
     use super::*;
     use quorate_domain::{
-        ClusterId, ClusterRole, Role, RoleIn,
+        ClusterId, ClusterRole, Role, RoleAssignment,
         keys::{Key, KeyRule},
         plan::{Check, EffectView, OperationClass, PlanStep, Verdict},
     };
@@ -56,7 +56,7 @@ mod tests {
                 effects: vec![effect.clone()],
                 undo: vec![effect],
                 skippable: false,
-                waits: None,
+                confirmation: None,
             }],
             checks: vec![Check::new("sample", "", Verdict::Pass, "1 of the 1:\n/pay/roll", "")],
             warnings: vec!["Deletes 1 of the keys that start with /pay/".into()],
@@ -66,46 +66,54 @@ mod tests {
             runbook: "echo /pay/".into(),
             class: OperationClass::Guarded,
             confirm: None,
-            second_person: false,
+            needs_approval: false,
         }
     }
 
     /// Whether somebody who is narrowed to `/app/` still reads all of it.
-    fn open(kind: &str, params: Value) -> bool {
+    fn is_unredacted(kind: &str, params: Value) -> bool {
         let rule = KeyRule { cluster: None, prefix: Key::raw("/app/"), read: true, write: true, delete: true };
-        let rights = Rights { key_rules: vec![rule], ..Rights::of(Role::Operator) };
-        let whole = plan(kind, params);
-        let (mut seen, mut all) = (whole.clone(), whole.clone());
-        redact(&Rights::of(Role::Viewer), &mut all);
-        assert_eq!(all, whole, "a viewer without rules sees all names");
-        redact(&rights, &mut seen);
-        let text = serde_json::to_string(&seen).expect("json");
-        assert_eq!(seen == whole, text.contains("/pay/"), "all or nothing: {text}");
-        seen == whole
+        let rights = Rights { key_rules: vec![rule], ..Rights::from_role(Role::Operator) };
+        let original = plan(kind, params);
+        let (mut restricted, mut unrestricted) = (original.clone(), original.clone());
+        redact(&Rights::from_role(Role::Viewer), &mut unrestricted);
+        assert_eq!(unrestricted, original, "a viewer without rules sees all names");
+        redact(&rights, &mut restricted);
+        let text = serde_json::to_string(&restricted).expect("json");
+        assert_eq!(restricted == original, text.contains("/pay/"), "all or nothing: {text}");
+        restricted == original
     }
 
     #[test]
-    fn names_of_keys_are_for_whoever_may_see_all_of_them() {
-        let (one, two) = (cluster(1), cluster(2));
-        assert!(open("delete_keys", json!({"cluster": one, "prefix": "/app/x/", "revision": "7"})));
-        assert!(!open("delete_keys", json!({"cluster": one, "prefix": "/pay/"})));
-        assert!(!open("delete_keys", json!({"cluster": one, "prefix": ""})), "all keys are more than one's own");
-        let copy = |from, to| json!({"cluster": one, "from": two, "prefix": from, "to_prefix": to, "mode": "skip"});
-        assert!(open("copy_keys", copy("/app/", "/app/b/")));
-        assert!(!open("copy_keys", copy("/app/", "/pay/")) && !open("copy_keys", copy("/pay/", "/app/")));
-        let import =
-            |prefix: Value| json!({"cluster": one, "file": "kf-aaaaaaaaaaaaaaaa", "mode": "skip", "prefix": prefix});
-        assert!(open("import_keys", import(json!("/app/a"))));
-        assert!(!open("import_keys", import(json!("/"))) && !open("import_keys", import(Value::Null)));
-        assert!(!open("delete_keys", json!({})), "what cannot be read may be about any key");
-        let hidden = RoleIn { cluster: two.clone(), role: ClusterRole::None };
-        let mut elsewhere = plan("copy_keys", copy("/pay/", "/pay/"));
-        redact(&Rights { clusters: vec![hidden], ..Rights::of(Role::Admin) }, &mut elsewhere);
-        let told = serde_json::to_string(&elsewhere).expect("json");
+    fn key_names_are_redacted_unless_all_are_visible() {
+        let (target, source) = (cluster(1), cluster(2));
+        assert!(is_unredacted("delete_keys", json!({"cluster": target, "prefix": "/app/x/", "revision": "7"})));
+        assert!(!is_unredacted("delete_keys", json!({"cluster": target, "prefix": "/pay/"})));
         assert!(
-            !told.contains(two.as_str()) && !told.contains("/pay/"),
-            "its keys come from a cluster that is not seen: {told}"
+            !is_unredacted("delete_keys", json!({"cluster": target, "prefix": ""})),
+            "all keys are more than one's own"
         );
-        assert!(open("rolling_restart", json!({"cluster": one})), "others name no keys");
+        let copy =
+            |from, to| json!({"cluster": target, "from": source, "prefix": from, "to_prefix": to, "mode": "skip"});
+        assert!(is_unredacted("copy_keys", copy("/app/", "/app/b/")));
+        assert!(
+            !is_unredacted("copy_keys", copy("/app/", "/pay/")) && !is_unredacted("copy_keys", copy("/pay/", "/app/"))
+        );
+        let import =
+            |prefix: Value| json!({"cluster": target, "file": "kf-aaaaaaaaaaaaaaaa", "mode": "skip", "prefix": prefix});
+        assert!(is_unredacted("import_keys", import(json!("/app/a"))));
+        assert!(
+            !is_unredacted("import_keys", import(json!("/"))) && !is_unredacted("import_keys", import(Value::Null))
+        );
+        assert!(!is_unredacted("delete_keys", json!({})), "what cannot be read may be about any key");
+        let hidden = RoleAssignment { cluster: source.clone(), role: ClusterRole::None };
+        let mut from_hidden = plan("copy_keys", copy("/pay/", "/pay/"));
+        redact(&Rights { clusters: vec![hidden], ..Rights::from_role(Role::Admin) }, &mut from_hidden);
+        let json = serde_json::to_string(&from_hidden).expect("json");
+        assert!(
+            !json.contains(source.as_str()) && !json.contains("/pay/"),
+            "its keys come from a cluster that is not seen: {json}"
+        );
+        assert!(is_unredacted("rolling_restart", json!({"cluster": target})), "others name no keys");
     }
 }

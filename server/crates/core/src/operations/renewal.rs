@@ -1,7 +1,7 @@
 //! Automatic renewal: starts a normal `renew_certificates` operation for certificates that are due.
 
 use crate::{
-    audit::{AuditDraft, CONSOLE},
+    audit::{AuditDraft, CONSOLE_ACTOR},
     error::{CoreError, chain},
     jobs::Jobs,
     operations::Operations,
@@ -16,18 +16,18 @@ use quorate_domain::{
 use std::time::Duration;
 
 /// Lets unfinished operations resume first.
-const FIRST_CHECK: Duration = Duration::from_secs(10);
+const FIRST_CHECK_DELAY: Duration = Duration::from_secs(10);
 /// Each check reads the certificates over SSH, and a certificate is due for months before it expires.
-const CHECK_EVERY: Duration = Duration::from_secs(6 * 3600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 /// The pause after any renewal, so that a user's rollback is not overruled at the next check or restart.
 const PAUSE_MILLIS: u64 = 24 * 3_600_000;
 /// How many of the cluster's latest operations are searched for that renewal.
-const RECENT: u32 = 10;
+const RECENT_OPERATIONS: u32 = 10;
 
 impl Operations {
     pub(crate) fn start_renewal_job(&self, jobs: &Jobs) {
         let run = |service: Self| async move { service.renew_due_certificates().await };
-        jobs.every_after("certificate_renewal", FIRST_CHECK, CHECK_EVERY, self, run);
+        jobs.every_after("certificate_renewal", FIRST_CHECK_DELAY, CHECK_INTERVAL, self, run);
     }
 
     /// Checks all clusters. Fails if a due certificate cannot be renewed in any of them.
@@ -48,10 +48,10 @@ impl Operations {
             return Ok(());
         }
         let (kind, now) = (OperationKind::RenewCertificates.name(), self.clock.now());
-        let recent = self.store.operations(RECENT, None, Some(&cluster.id)).await?;
+        let recent = self.store.operations(RECENT_OPERATIONS, None, Some(&cluster.id)).await?;
         if recent
             .iter()
-            .any(|row| row.state.unfinished() || row.kind == kind && now.since(row.started_at) < PAUSE_MILLIS)
+            .any(|row| row.state.is_unfinished() || row.kind == kind && now.since(row.started_at) < PAUSE_MILLIS)
         {
             return Ok(());
         }
@@ -61,9 +61,10 @@ impl Operations {
             return Ok(());
         }
         if let Some(check) = plan.checks.iter().find(|check| check.verdict == Verdict::Fail) {
-            return Err(CoreError::conflict(format!("{}. {}", check.answer, check.advice)));
+            return Err(CoreError::conflict(format!("{}. {}", check.message, check.advice)));
         }
-        match self.accept(&plan, CONSOLE, AuditDraft::by_console("operation.start", &plan.title)).await {
+        match self.start_by_console(&plan, CONSOLE_ACTOR, AuditDraft::by_console("operation.start", &plan.title)).await
+        {
             // A conflict means that another operation has started since the check.
             Ok(_) | Err(CoreError::Problem(Problem { kind: ProblemKind::Conflict, .. })) => Ok(()),
             Err(error) => Err(error),

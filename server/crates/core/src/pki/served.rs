@@ -7,7 +7,7 @@ use crate::{
 };
 use futures::future::join_all;
 use quorate_domain::{
-    cluster::{ClusterMemberRecord, ClusterRecord, Reach},
+    cluster::{ClusterMemberRecord, ClusterRecord, ConnectionMode},
     names::{is_loopback, split_url},
     pki::{CertificateInfo, CertificateStatus, CertificateUse},
 };
@@ -16,8 +16,8 @@ use quorate_operations::route;
 use quorate_pki::{bundle, inspect, inspect_each};
 use std::time::Duration;
 
-const HANDSHAKE: Duration = Duration::from_secs(2);
-const TUNNEL: Duration = Duration::from_secs(4);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+const TUNNEL_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl Pki {
     /// The certificates on each member's client and peer port, the console's client certificate, and the CAs.
@@ -31,7 +31,7 @@ impl Pki {
     pub(crate) async fn certificates_of(&self, record: &ClusterRecord) -> Result<Vec<CertificateStatus>, CoreError> {
         let pki = self.stored(&record.id).await?;
         let access = match &record.access {
-            Some(id) => self.clusters.access(id).await.unwrap_or_default(),
+            Some(id) => self.clusters.load_credentials(id).await.unwrap_or_default(),
             None => Access::default(),
         };
         let mut probes = Vec::new();
@@ -47,8 +47,8 @@ impl Pki {
 
         let in_use = uses_tls(record);
         list.extend(pki.console.filter(|_| in_use).map(|info| self.status(CertificateUse::Console, Ok(info))));
-        let own = pki.current.iter().chain(&pki.next).map(|ca| ca.pem.as_str());
-        for ca in inspect_each(&bundle(own.chain(in_use.then_some(pki.console_trust.as_str())))) {
+        let cluster_cas = pki.current.iter().chain(&pki.next).map(|ca| ca.pem.as_str());
+        for ca in inspect_each(&bundle(cluster_cas.chain(in_use.then_some(pki.console_trust.as_str())))) {
             let next = pki.next.as_ref().is_some_and(|next| next.fingerprint == ca.fingerprint);
             list.push(self.status(if next { CertificateUse::NextCa } else { CertificateUse::Ca }, Ok(ca)));
         }
@@ -60,37 +60,37 @@ impl Pki {
         usage: CertificateUse,
         member: &ClusterMemberRecord,
         url: &str,
-        reach: Reach,
+        reach: ConnectionMode,
         access: &Access,
     ) -> CertificateStatus {
-        let served = self.served(member, url, reach, access).await;
+        let served = self.fetch_served_certificates(member, url, reach, access).await;
         let info = served.and_then(|pem| inspect(&pem).map_err(|error| error.to_string()));
         CertificateStatus { member: member.name.clone(), url: url.to_owned(), ..self.status(usage, info) }
     }
 
     /// Falls back to the SSH tunnel, because the peer port is often open only to other members.
-    async fn served(
+    async fn fetch_served_certificates(
         &self,
         member: &ClusterMemberRecord,
         url: &str,
-        reach: Reach,
+        reach: ConnectionMode,
         access: &Access,
     ) -> Result<String, String> {
         let (address, _) = split_url(url)?;
         let direct = MemberEndpoint::direct(url).with_access(access.clone());
-        let Some(host) = &member.host else { return direct.served_certificates(HANDSHAKE).await };
-        if reach == Reach::Direct
+        let Some(host) = &member.host else { return direct.served_certificates(HANDSHAKE_TIMEOUT).await };
+        if reach == ConnectionMode::Direct
             && !is_loopback(&address)
-            && let Ok(pem) = direct.served_certificates(HANDSHAKE).await
+            && let Ok(pem) = direct.served_certificates(HANDSHAKE_TIMEOUT).await
         {
             return Ok(pem);
         }
         let tunnel = async {
-            let via = route::via(Reach::Ssh, url, Some(self.hosts.connected(host))).await?;
-            MemberEndpoint { via, ..direct }.served_certificates(HANDSHAKE).await
+            let via = route::transport(ConnectionMode::Ssh, url, Some(self.hosts.connected(host))).await?;
+            MemberEndpoint { via, ..direct }.served_certificates(HANDSHAKE_TIMEOUT).await
         };
-        let served = tokio::time::timeout(TUNNEL, tunnel).await.unwrap_or_else(|_| Err("timed out".into()));
-        served.map_err(|why| format!("cannot read the certificate through the SSH tunnel: {why}"))
+        let served = tokio::time::timeout(TUNNEL_TIMEOUT, tunnel).await.unwrap_or_else(|_| Err("timed out".into()));
+        served.map_err(|reason| format!("cannot read the certificate through the SSH tunnel: {reason}"))
     }
 
     fn status(&self, usage: CertificateUse, info: Result<CertificateInfo, String>) -> CertificateStatus {

@@ -3,7 +3,7 @@
 use super::{Pki, no_ca};
 use crate::error::CoreError;
 use quorate_domain::{ClusterId, SecretId, pki::CaSlot};
-use quorate_etcd::Material;
+use quorate_etcd::RawCredentials;
 use quorate_operations::effect::Issuer;
 use quorate_pki::{Authority, KeyPair, bundle, check_dates, inspect, inspect_each};
 use quorate_store::CertificateName;
@@ -33,11 +33,11 @@ impl Pki {
     /// Leaves out the chain of an intermediate CA: with its root, etcd would admit every certificate below that root.
     pub(crate) async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], also: &str) -> Result<String, CoreError> {
         let pki = self.stored(cluster).await?;
-        let mut own = Vec::new();
+        let mut cluster_cas = Vec::new();
         for slot in cas {
-            own.extend(inspect_each(&pki.ca(*slot).ok_or_else(|| no_ca(*slot))?.pem).into_iter().next());
+            cluster_cas.extend(inspect_each(&pki.ca(*slot).ok_or_else(|| no_ca(*slot))?.pem).into_iter().next());
         }
-        Ok(bundle(own.iter().map(|ca| ca.pem.as_str()).chain([also])))
+        Ok(bundle(cluster_cas.iter().map(|ca| ca.pem.as_str()).chain([also])))
     }
 
     pub(crate) async fn create_ca(&self, cluster: &ClusterId, slot: CaSlot) -> Result<(), CoreError> {
@@ -77,11 +77,11 @@ impl Pki {
             Some(slot) => Some(self.authority(cluster, slot).await?),
             None => None,
         };
-        let change = |material: &mut Material| {
+        let change = |material: &mut RawCredentials| {
             if let Some(authority) = authority {
                 // New credentials can have the ID of those that a removed cluster of the same name left behind.
                 if !in_use {
-                    *material = Material::default();
+                    *material = RawCredentials::default();
                 }
                 let user = inspect(&material.certificate).map(|info| info.common_name).unwrap_or_default();
                 let pair = authority.issue_client("console", &user, self.now())?;

@@ -24,11 +24,11 @@ fn dependencies(source: &str) -> Vec<&str> {
     let mut names = Vec::new();
     for path in source.split("crate::").skip(1) {
         let (mut depth, mut starts) = (0, vec![0]);
-        for (at, c) in path.char_indices().take_while(|_| path.starts_with('{')) {
+        for (offset, c) in path.char_indices().take_while(|_| path.starts_with('{')) {
             depth += i32::from(c == '{') - i32::from(c == '}');
             match (depth, c) {
                 (0, _) => break,
-                (1, '{' | ',') => starts.push(at + 1),
+                (1, '{' | ',') => starts.push(offset + 1),
                 _ => {}
             }
         }

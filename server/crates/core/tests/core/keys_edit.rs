@@ -1,7 +1,7 @@
 //! Changes of single keys: races, leases, new names, what the trail says of them. Invariant: nothing here asserts how long a
 //! thing took. How changes are taken back is `keys_undo`'s.
 
-use crate::edit_stage::{Stage, problem, put, theirs};
+use crate::edit_fixture::{EditFixture, conflicting_value, problem, put};
 use futures::StreamExt;
 use quorate_core::{
     Actor,
@@ -10,51 +10,51 @@ use quorate_core::{
 };
 use quorate_domain::{
     LeaseId, Problem, ProblemKind, Rights, Role, Scope,
+    json_u64::JsonU64,
     keys::{
-        EditOutcome, Encoding, Form, GrantLease, Key, KeyRule, KeySettings, LeaseChoice, MoveKey, PutKey, Syntax,
-        ValueQuery,
+        EditOutcome, Encoding, GrantLease, Key, KeyRule, KeySettings, LeaseChoice, MoveKey, PutKey, Syntax,
+        ValueFormat, ValueQuery,
     },
-    wide::Wide,
 };
 use quorate_testkit::etcd::EtcdCluster;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_editors_the_slower_one_is_shown_what_the_other_wrote() {
-    let stage = Stage::open(1).await;
-    let first = stage.write("/a", "base").await;
-    let (one, two) = (put("/a", first, "one"), put("/a", first, "two"));
-    let (one, two) = tokio::join!(stage.put(&one), stage.put(&two));
-    let (one, two) = (one.expect("one"), two.expect("two"));
-    let (done, lost) = if one.outcome == EditOutcome::Done { (&one, &two) } else { (&two, &one) };
-    assert_eq!((done.outcome, lost.outcome), (EditOutcome::Done, EditOutcome::Lost));
-    let won = stage.value("/a").await.expect("a value");
-    assert_eq!(theirs(lost), std::str::from_utf8(&won).ok());
-    assert!(done.undo.is_some() && lost.undo.is_none());
+async fn losing_editor_is_shown_the_winning_value() {
+    let fixture = EditFixture::new(1).await;
+    let first = fixture.write("/a", "base").await;
+    let (edit_a, edit_b) = (put("/a", first, "one"), put("/a", first, "two"));
+    let (edit_a, edit_b) = tokio::join!(fixture.put(&edit_a), fixture.put(&edit_b));
+    let (edit_a, edit_b) = (edit_a.expect("one"), edit_b.expect("two"));
+    let (winner, loser) = if edit_a.outcome == EditOutcome::Done { (&edit_a, &edit_b) } else { (&edit_b, &edit_a) };
+    assert_eq!((winner.outcome, loser.outcome), (EditOutcome::Done, EditOutcome::Conflict));
+    let winning_value = fixture.value("/a").await.expect("a value");
+    assert_eq!(conflicting_value(loser), std::str::from_utf8(&winning_value).ok());
+    assert!(winner.undo.is_some() && loser.undo.is_none());
     assert_eq!(
-        stage.console.keys.key_undos(&stage.all().await).await.expect("undos").len(),
+        fixture.console.keys.key_undos(&fixture.cluster_permit().await).await.expect("undos").len(),
         1,
         "a lost change keeps nothing"
     );
     // Whoever saw nothing there does not overwrite what came meanwhile, and nothing is sent.
-    let rows = stage.audit().await.len();
-    let late = stage.put(&put("/a", 0, "mine")).await.expect("late");
-    assert_eq!((late.outcome, theirs(&late)), (EditOutcome::Lost, theirs(lost)));
-    assert_eq!(stage.audit().await.len(), rows);
-    stage.delete("/a", done.revision.0).await;
-    let gone = stage.put(&put("/a", done.revision.0, "mine")).await.expect("gone");
-    assert_eq!((gone.outcome, gone.theirs.is_none()), (EditOutcome::Lost, true));
+    let audit_count = fixture.audit_log().await.len();
+    let late = fixture.put(&put("/a", 0, "mine")).await.expect("late");
+    assert_eq!((late.outcome, conflicting_value(&late)), (EditOutcome::Conflict, conflicting_value(loser)));
+    assert_eq!(fixture.audit_log().await.len(), audit_count);
+    fixture.delete("/a", winner.revision.0).await;
+    let after_delete = fixture.put(&put("/a", winner.revision.0, "mine")).await.expect("gone");
+    assert_eq!((after_delete.outcome, after_delete.current.is_none()), (EditOutcome::Conflict, true));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_is_audited_with_its_revision_and_never_with_its_value() {
-    let stage = Stage::open(1).await;
-    let first = stage.write("/a", "hidden words").await;
-    let second = stage.write("/a", "more hidden words").await;
-    stage.delete("/a", second).await;
-    let rows = stage.audit().await;
-    let of = |action: &str| rows.iter().filter(|r| r.starts_with(action)).map(String::as_str).collect::<Vec<_>>();
+async fn key_edit_is_audited_with_its_revision_but_not_its_value() {
+    let fixture = EditFixture::new(1).await;
+    let first = fixture.write("/a", "hidden words").await;
+    let second = fixture.write("/a", "more hidden words").await;
+    fixture.delete("/a", second).await;
+    let rows = fixture.audit_log().await;
+    let rows_for = |action: &str| rows.iter().filter(|r| r.starts_with(action)).map(String::as_str).collect::<Vec<_>>();
     assert_eq!(
-        of("key.put"),
+        rows_for("key.put"),
         [
             "key.put|Ok|orders /a|started, new key",
             &format!("key.put|Ok|orders /a|revision {first}"),
@@ -62,21 +62,21 @@ async fn a_change_is_audited_with_its_revision_and_never_with_its_value() {
             &format!("key.put|Ok|orders /a|revision {second}"),
         ]
     );
-    assert_eq!(of("key.delete").len(), 2);
+    assert_eq!(rows_for("key.delete").len(), 2);
     assert!(!rows.iter().any(|row| row.contains("hidden")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_row_of_a_key_says_cluster_and_key_the_same_way_and_hashed_where_that_is_wanted() {
-    let stage = Stage::open(1).await;
+async fn key_audit_records_use_one_object_format_and_honor_hashing() {
+    let fixture = EditFixture::new(1).await;
     let secret = "/registry/secrets/a";
-    let viewer = Actor { rights: Rights::of(Role::Viewer), ..Actor::cli() };
+    let viewer = Actor { rights: Rights::from_role(Role::Viewer), ..Actor::cli() };
     // Changed, revealed, exported and refused.
-    let rows_of_all = async || {
-        let before = stage.audit().await.len();
-        stage.write(secret, "hidden").await;
+    let run_all_actions = async || {
+        let before = fixture.audit_log().await.len();
+        fixture.write(secret, "hidden").await;
         let query = ValueQuery { key: Key::raw(secret), revision: None, form: None, all: false, reveal: true };
-        stage.console.keys.value(&stage.permit(secret).await, &query).await.expect("revealed");
+        fixture.console.keys.value(&fixture.permit(secret).await, &query).await.expect("revealed");
         let query = ExportQuery {
             prefix: Key::raw(secret),
             format: FileFormat::Ndjson,
@@ -84,216 +84,257 @@ async fn every_row_of_a_key_says_cluster_and_key_the_same_way_and_hashed_where_t
             reveal: false,
             exact: false,
         };
-        stage.console.keys.export_keys(&stage.permit(secret).await, &query).await.expect("exported");
-        let scope = Scope::Keys(stage.cluster.clone(), secret.into());
-        stage.console.auth.permit::<act::ReadValues>(&viewer, scope).await.expect_err("not a viewer's");
-        stage.audit().await.split_off(before)
+        fixture.console.keys.export_keys(&fixture.permit(secret).await, &query).await.expect("exported");
+        let scope = Scope::Keys(fixture.cluster.clone(), secret.into());
+        fixture.console.auth.permit::<act::ReadValues>(&viewer, scope).await.expect_err("not a viewer's");
+        fixture.audit_log().await.split_off(before)
     };
     let objects = |rows: &[String]| -> Vec<(String, String)> {
         let part = |row: &String, n: usize| row.split('|').nth(n).unwrap_or_default().to_owned();
         rows.iter().map(|row| (part(row, 0), part(row, 2))).collect()
     };
-    let told = |object: &str| {
+    let expected = |object: &str| {
         ["key.put", "key.put", "key.reveal", "key.export", "permit.read_values"]
             .map(|action| (action.to_owned(), object.to_owned()))
     };
-    assert_eq!(objects(&rows_of_all().await), told("orders /registry/secrets/a"));
+    assert_eq!(objects(&run_all_actions().await), expected("orders /registry/secrets/a"));
 
     let settings = KeySettings { hash_in_audit: true, ..KeySettings::default() };
-    stage.console.keys.set_key_settings(&stage.all().await, &settings).await.expect("set");
-    let rows = rows_of_all().await;
+    fixture.console.keys.set_key_settings(&fixture.cluster_permit().await, &settings).await.expect("set");
+    let rows = run_all_actions().await;
     let hash = "77e737874e8bd6177f0d7ca97107d5151729f7ad057e531a77c4956a0c44671c";
-    assert_eq!(objects(&rows), told(&format!("orders sha256:{hash}")));
+    assert_eq!(objects(&rows), expected(&format!("orders sha256:{hash}")));
     assert!(!rows.iter().any(|row| row.contains(secret)), "{rows:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn awkward_values_and_keys_are_written_as_they_are_and_too_large_ones_refused() {
-    let stage = Stage::open(1).await;
+async fn unusual_keys_and_values_round_trip_and_oversized_ones_are_rejected() {
+    let fixture = EditFixture::new(1).await;
     let large = "x".repeat(1_400_000);
-    stage.write("/large", &large).await;
-    let again = stage.write("/large", "small").await;
-    assert!(again > 0);
-    let undo = stage.console.keys.key_undos(&stage.all().await).await.expect("undos").remove(0);
-    stage.undo(&undo.id).await.expect("undone");
-    assert_eq!(stage.value("/large").await.map(|v| v.len()), Some(large.len()), "all of it came back");
-    stage.write("/empty", "").await;
-    assert_eq!(stage.value("/empty").await, Some(Vec::new()));
-    let too_large = problem(stage.put(&put("/a", 0, &"x".repeat(1_600_000))).await);
+    fixture.write("/large", &large).await;
+    let revision = fixture.write("/large", "small").await;
+    assert!(revision > 0);
+    let undo = fixture.console.keys.key_undos(&fixture.cluster_permit().await).await.expect("undos").remove(0);
+    fixture.undo(&undo.id).await.expect("undone");
+    assert_eq!(fixture.value("/large").await.map(|v| v.len()), Some(large.len()), "all of it came back");
+    fixture.write("/empty", "").await;
+    assert_eq!(fixture.value("/empty").await, Some(Vec::new()));
+    let too_large = problem(fixture.put(&put("/a", 0, &"x".repeat(1_600_000))).await);
     assert!(too_large.message_for("value").is_some_and(|m| m.contains("--max-request-bytes")), "{too_large:?}");
     let bytes = PutKey { encoding: Encoding::Base64, ..put("/b", 0, "AP8K") };
-    stage.put(&bytes).await.expect("bytes");
-    assert_eq!(stage.value("/b").await, Some(vec![0, 0xff, 10]));
+    fixture.put(&bytes).await.expect("bytes");
+    assert_eq!(fixture.value("/b").await, Some(vec![0, 0xff, 10]));
     let broken = PutKey { syntax: Syntax::Json, ..put("/c", 0, "{\"a\":") };
-    assert!(problem(stage.put(&broken).await).message_for("value").is_some());
-    for awkward in ["/a\0b", "/a\nb", "<script>", "/gnp\u{202e}", "/🔑", "//", "/a/"] {
-        stage.write(awkward, "1").await;
-        assert_eq!(stage.value(awkward).await, Some(b"1".to_vec()), "{awkward:?}");
+    assert!(problem(fixture.put(&broken).await).message_for("value").is_some());
+    for unusual_key in ["/a\0b", "/a\nb", "<script>", "/gnp\u{202e}", "/🔑", "//", "/a/"] {
+        fixture.write(unusual_key, "1").await;
+        assert_eq!(fixture.value(unusual_key).await, Some(b"1".to_vec()), "{unusual_key:?}");
     }
-    let long = problem(stage.put(&put(&"k".repeat(4097), 0, "1")).await);
+    let long = problem(fixture.put(&put(&"k".repeat(4097), 0, "1")).await);
     assert!(long.message_for("key").is_some());
-    stage.write(&"k".repeat(4096), "1").await;
+    fixture.write(&"k".repeat(4096), "1").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_packed_value_that_is_saved_as_it_was_read_keeps_every_byte() {
-    let stage = Stage::open(1).await;
+async fn gzip_value_saved_unchanged_keeps_every_byte() {
+    let fixture = EditFixture::new(1).await;
     // gzip of `{"mode": "fast"}`.
-    let packed = "H4sIAAAAAAACA6tWys1PSVWyUlBKSywuUaoFAE0kXtkQAAAA";
-    stage.put(&PutKey { encoding: Encoding::Base64, ..put("/app/mode", 0, packed) }).await.expect("made");
-    let stored = stage.there("/app/mode").await.expect("there");
+    let compressed = "H4sIAAAAAAACA6tWys1PSVWyUlBKSywuUaoFAE0kXtkQAAAA";
+    fixture.put(&PutKey { encoding: Encoding::Base64, ..put("/app/mode", 0, compressed) }).await.expect("made");
+    let stored = fixture.get("/app/mode").await.expect("there");
     let query = |form| ValueQuery { key: Key::raw("/app/mode"), revision: None, form, all: true, reveal: false };
     let read =
-        async |form| stage.console.keys.value(&stage.permit("/app/mode").await, &query(form)).await.expect("read");
-    let shown = read(None).await;
-    assert!(shown.gzip && !shown.is_text && shown.text.contains("\"mode\": \"fast\""), "{shown:?}");
-    let edited = read(Some(Form::Base64)).await;
-    assert_eq!((edited.text.as_str(), edited.cut), (packed, false), "what is edited is what is stored");
-    let seen = edited.meta.mod_revision.0;
-    let same = PutKey { encoding: Encoding::Base64, ..put("/app/mode", seen, &edited.text) };
-    assert_eq!(stage.put(&same).await.expect("saved").outcome, EditOutcome::Done);
-    assert_eq!(stage.value("/app/mode").await, Some(stored.value));
+        async |form| fixture.console.keys.value(&fixture.permit("/app/mode").await, &query(form)).await.expect("read");
+    let decoded = read(None).await;
+    assert!(decoded.gzip && !decoded.is_text && decoded.text.contains("\"mode\": \"fast\""), "{decoded:?}");
+    let edited = read(Some(ValueFormat::Base64)).await;
+    assert_eq!((edited.text.as_str(), edited.truncated), (compressed, false), "what is edited is what is stored");
+    let mod_revision = edited.meta.mod_revision.0;
+    let unchanged = PutKey { encoding: Encoding::Base64, ..put("/app/mode", mod_revision, &edited.text) };
+    assert_eq!(fixture.put(&unchanged).await.expect("saved").outcome, EditOutcome::Done);
+    assert_eq!(fixture.value("/app/mode").await, Some(stored.value));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_is_kept_set_or_dropped_and_one_that_ended_is_told() {
-    let stage = Stage::open(1).await;
+async fn lease_can_be_kept_set_or_detached_and_a_revoked_lease_is_reported() {
+    let fixture = EditFixture::new(1).await;
     let grant = |ttl| GrantLease { ttl };
-    let lease = stage.console.keys.grant_lease(&stage.all().await, &grant(600)).await.expect("lease");
+    let lease = fixture.console.keys.grant_lease(&fixture.cluster_permit().await, &grant(600)).await.expect("lease");
     let set = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease.id), ..put("/a", 0, "1") };
-    let first = stage.put(&set).await.expect("set").revision.0;
-    let kept = stage.put(&put("/a", first, "2")).await.expect("kept").revision.0;
-    assert_eq!(stage.there("/a").await.map(|p| p.lease), Some(lease.id.0.cast_signed()));
-    let dropped = PutKey { lease: Some(LeaseChoice::Drop), ..put("/a", kept, "3") };
-    let dropped = stage.put(&dropped).await.expect("dropped");
-    assert_eq!(stage.there("/a").await.map(|p| p.lease), Some(0));
+    let first = fixture.put(&set).await.expect("set").revision.0;
+    let second = fixture.put(&put("/a", first, "2")).await.expect("kept").revision.0;
+    assert_eq!(fixture.get("/a").await.map(|p| p.lease), Some(lease.id.0.cast_signed()));
+    let detached = PutKey { lease: Some(LeaseChoice::Drop), ..put("/a", second, "3") };
+    let detached = fixture.put(&detached).await.expect("dropped");
+    assert_eq!(fixture.get("/a").await.map(|p| p.lease), Some(0));
     // What had the lease gets it back, while it lives.
-    stage.undo(&dropped.undo.expect("undo")).await.expect("undone");
-    let again = stage.there("/a").await.expect("a key");
-    assert_eq!((again.value.as_slice(), again.lease), (&b"2"[..], lease.id.0.cast_signed()));
-    let seen = again.mod_revision.cast_unsigned();
-    let deleted = stage.delete("/a", seen).await;
-    let back = stage.undo(&deleted.undo.expect("undo")).await.expect("undone").revision.0;
-    let shown = stage.console.keys.lease(&stage.all().await, lease.id).await.expect("lease");
-    assert_eq!((shown.keys, shown.key_count, shown.granted), (vec![Key::raw("/a")], Some(1), 600));
-    let listed = stage.console.keys.leases(&stage.all().await, None, 0).await.expect("leases");
-    assert_eq!((listed.next, listed.all), (None, Wide(1)));
+    fixture.undo(&detached.undo.expect("undo")).await.expect("undone");
+    let restored = fixture.get("/a").await.expect("a key");
+    assert_eq!((restored.value.as_slice(), restored.lease), (&b"2"[..], lease.id.0.cast_signed()));
+    let mod_revision = restored.mod_revision.cast_unsigned();
+    let deleted = fixture.delete("/a", mod_revision).await;
+    let restored_revision = fixture.undo(&deleted.undo.expect("undo")).await.expect("undone").revision.0;
+    let detail = fixture.console.keys.lease(&fixture.cluster_permit().await, lease.id).await.expect("lease");
+    assert_eq!((detail.keys, detail.key_count, detail.granted), (vec![Key::raw("/a")], Some(1), 600));
+    let listed = fixture.console.keys.leases(&fixture.cluster_permit().await, None, 0).await.expect("leases");
+    assert_eq!((listed.next, listed.total), (None, JsonU64(1)));
     assert_eq!(listed.leases.iter().map(|l| (l.id, l.key_count)).collect::<Vec<_>>(), [(lease.id, Some(1))]);
-    assert_eq!(stage.console.keys.keep_lease_alive(&stage.all().await, lease.id).await.expect("alive").id, lease.id);
+    assert_eq!(
+        fixture.console.keys.keep_lease_alive(&fixture.cluster_permit().await, lease.id).await.expect("alive").id,
+        lease.id
+    );
 
-    stage.console.keys.revoke_lease(&stage.all().await, lease.id).await.expect("revoked");
-    let late = stage.put(&put("/a", back, "4")).await.expect("late");
-    assert_eq!((late.outcome, late.theirs.is_none()), (EditOutcome::Lost, true), "the key went with its lease");
-    let gone = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease.id), ..put("/b", 0, "1") };
-    assert!(problem(stage.put(&gone).await).message_for("lease_id").is_some());
-    let rows = stage.audit().await;
+    fixture.console.keys.revoke_lease(&fixture.cluster_permit().await, lease.id).await.expect("revoked");
+    let late = fixture.put(&put("/a", restored_revision, "4")).await.expect("late");
+    assert_eq!((late.outcome, late.current.is_none()), (EditOutcome::Conflict, true), "the key went with its lease");
+    let with_revoked_lease = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease.id), ..put("/b", 0, "1") };
+    assert!(problem(fixture.put(&with_revoked_lease).await).message_for("lease_id").is_some());
+    let rows = fixture.audit_log().await;
     assert!(rows.iter().any(|r| r.starts_with("lease.revoke|Ok|") && r.contains("1 key attached")), "{rows:?}");
-    let ended = stage.console.keys.keep_lease_alive(&stage.all().await, lease.id).await.map_err(Problem::from);
-    assert_eq!(ended.expect_err("ended").kind, ProblemKind::NotFound);
+    let renewal =
+        fixture.console.keys.keep_lease_alive(&fixture.cluster_permit().await, lease.id).await.map_err(Problem::from);
+    assert_eq!(renewal.expect_err("ended").kind, ProblemKind::NotFound);
     for ttl in [0, -5, 9_000_000_001] {
-        let refused = stage.console.keys.grant_lease(&stage.all().await, &grant(ttl)).await.map_err(Problem::from);
-        assert!(refused.expect_err("no such ttl").message_for("ttl").is_some());
+        let result =
+            fixture.console.keys.grant_lease(&fixture.cluster_permit().await, &grant(ttl)).await.map_err(Problem::from);
+        assert!(result.expect_err("no such ttl").message_for("ttl").is_some());
     }
-    let never = stage.console.keys.lease(&stage.all().await, LeaseId(5)).await.map_err(Problem::from);
-    assert_eq!(never.expect_err("never was").kind, ProblemKind::NotFound);
+    let unknown_lease =
+        fixture.console.keys.lease(&fixture.cluster_permit().await, LeaseId(5)).await.map_err(Problem::from);
+    assert_eq!(unknown_lease.expect_err("never was").kind, ProblemKind::NotFound);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_goes_with_a_lease_is_kept_before_and_named_in_the_trail() {
-    let stage = Stage::open(1).await;
-    let lease = stage.console.keys.grant_lease(&stage.all().await, &GrantLease { ttl: 600 }).await.expect("lease").id;
+async fn revoking_a_lease_saves_its_keys_and_audits_their_names() {
+    let fixture = EditFixture::new(1).await;
+    let lease = fixture
+        .console
+        .keys
+        .grant_lease(&fixture.cluster_permit().await, &GrantLease { ttl: 600 })
+        .await
+        .expect("lease")
+        .id;
     for (key, value) in [("/session/b", "of b"), ("/session/a", "of a")] {
         let attached = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease), ..put(key, 0, value) };
-        stage.put(&attached).await.expect("attached");
+        fixture.put(&attached).await.expect("attached");
     }
-    stage.console.keys.revoke_lease(&stage.all().await, lease).await.expect("revoked");
-    assert_eq!(stage.value("/session/a").await, None);
-    let files = stage.console.keys.key_files(&stage.all().await).await.expect("files");
-    assert_eq!(files.iter().map(|file| file.keys).collect::<Vec<_>>(), [Wide(2)]);
+    fixture.console.keys.revoke_lease(&fixture.cluster_permit().await, lease).await.expect("revoked");
+    assert_eq!(fixture.value("/session/a").await, None);
+    let files = fixture.console.keys.key_files(&fixture.cluster_permit().await).await.expect("files");
+    assert_eq!(files.iter().map(|file| file.keys).collect::<Vec<_>>(), [JsonU64(2)]);
     let id = &files[0].id;
-    let told = format!("lease.revoke|Ok|orders|lease {lease}, 2 keys attached, saved as {id}: /session/a, /session/b");
-    let rows = stage.audit().await;
-    assert!(rows.contains(&told), "{rows:?}");
-    let file = stage.console.keys.download_key_file(&stage.all().await, id, false).await.expect("a file");
+    let expected_row =
+        format!("lease.revoke|Ok|orders|lease {lease}, 2 keys attached, saved as {id}: /session/a, /session/b");
+    let rows = fixture.audit_log().await;
+    assert!(rows.contains(&expected_row), "{rows:?}");
+    let file =
+        fixture.console.keys.download_key_file(&fixture.cluster_permit().await, id, false).await.expect("a file");
     let parts: Vec<Vec<u8>> = file.parts.map(|part| part.expect("whole")).collect().await;
     let text = String::from_utf8(parts.concat()).expect("text");
     assert!(text.contains("of a") && text.contains("of b"), "{text}");
 
     // Without keys there is nothing to keep, and where there is no room for them they stay.
-    let empty = stage.console.keys.grant_lease(&stage.all().await, &GrantLease { ttl: 600 }).await.expect("lease").id;
-    stage.console.keys.revoke_lease(&stage.all().await, empty).await.expect("revoked");
-    assert_eq!(stage.console.keys.key_files(&stage.all().await).await.expect("files").len(), 1);
-    let full = Stage::over(EtcdCluster::start(1).await, |config| config.key_files_bytes = 10).await;
-    let lease = full.console.keys.grant_lease(&full.all().await, &GrantLease { ttl: 600 }).await.expect("lease").id;
+    let empty = fixture
+        .console
+        .keys
+        .grant_lease(&fixture.cluster_permit().await, &GrantLease { ttl: 600 })
+        .await
+        .expect("lease")
+        .id;
+    fixture.console.keys.revoke_lease(&fixture.cluster_permit().await, empty).await.expect("revoked");
+    assert_eq!(fixture.console.keys.key_files(&fixture.cluster_permit().await).await.expect("files").len(), 1);
+    let full = EditFixture::with_cluster(EtcdCluster::start(1).await, |config| config.key_files_bytes = 10).await;
+    let lease =
+        full.console.keys.grant_lease(&full.cluster_permit().await, &GrantLease { ttl: 600 }).await.expect("lease").id;
     let attached = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease), ..put("/session/a", 0, "of a") };
     full.put(&attached).await.expect("attached");
-    let refused = full.console.keys.revoke_lease(&full.all().await, lease).await.expect_err("no room");
-    assert_eq!(Problem::from(refused).kind, ProblemKind::Conflict);
+    let error = full.console.keys.revoke_lease(&full.cluster_permit().await, lease).await.expect_err("no room");
+    assert_eq!(Problem::from(error).kind, ProblemKind::Conflict);
     assert!(full.value("/session/a").await.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_is_renamed_or_copied_in_one_step_and_never_onto_another() {
-    let stage = Stage::open(1).await;
-    let first = stage.write("/a", "1").await;
-    stage.write("/taken", "2").await;
-    let mv = |to: &str, seen, keep| MoveKey { from: Key::raw("/a"), seen: Wide(seen), to: Key::raw(to), keep };
-    let rename = MovePermit::Rename(stage.permit("/a").await);
-    let taken = stage.console.keys.move_key(&rename, &stage.permit("/taken").await, &mv("/taken", first, false)).await;
-    assert!(problem(taken).message_for("to").is_some());
-    let copy = MovePermit::Copy(stage.permit("/a").await);
-    let copied =
-        stage.console.keys.move_key(&copy, &stage.permit("/b").await, &mv("/b", first, true)).await.expect("copied");
-    assert!(copied.outcome == EditOutcome::Done && copied.undo.is_none());
-    let renamed = stage
+async fn key_rename_and_copy_are_atomic_and_never_overwrite() {
+    let fixture = EditFixture::new(1).await;
+    let first = fixture.write("/a", "1").await;
+    fixture.write("/taken", "2").await;
+    let mv = |to: &str, mod_revision, keep| MoveKey {
+        from: Key::raw("/a"),
+        expected_revision: JsonU64(mod_revision),
+        to: Key::raw(to),
+        keep,
+    };
+    let rename = MovePermit::Rename(fixture.permit("/a").await);
+    let onto_existing =
+        fixture.console.keys.move_key(&rename, &fixture.permit("/taken").await, &mv("/taken", first, false)).await;
+    assert!(problem(onto_existing).message_for("to").is_some());
+    let copy = MovePermit::Copy(fixture.permit("/a").await);
+    let copied = fixture
         .console
         .keys
-        .move_key(&rename, &stage.permit("/c").await, &mv("/c", first, false))
+        .move_key(&copy, &fixture.permit("/b").await, &mv("/b", first, true))
+        .await
+        .expect("copied");
+    assert!(copied.outcome == EditOutcome::Done && copied.undo.is_none());
+    let renamed = fixture
+        .console
+        .keys
+        .move_key(&rename, &fixture.permit("/c").await, &mv("/c", first, false))
         .await
         .expect("renamed");
-    assert_eq!((stage.value("/a").await, stage.value("/c").await), (None, Some(b"1".to_vec())));
+    assert_eq!((fixture.value("/a").await, fixture.value("/c").await), (None, Some(b"1".to_vec())));
     assert!(renamed.note.contains("does not delete the new key"), "{}", renamed.note);
-    stage.undo(&renamed.undo.expect("undo")).await.expect("undone");
-    assert_eq!((stage.value("/a").await, stage.value("/c").await), (Some(b"1".to_vec()), Some(b"1".to_vec())));
-    let mixed = stage.console.keys.move_key(&copy, &stage.permit("/d").await, &mv("/d", first, false)).await;
-    assert_eq!(problem(mixed).kind, ProblemKind::Internal, "a permit to copy renames nothing");
-    let said = format!("key.move|Ok|orders /a|revision {}; renamed to /c", renamed.revision.0);
-    assert!(stage.audit().await.contains(&said));
+    fixture.undo(&renamed.undo.expect("undo")).await.expect("undone");
+    assert_eq!((fixture.value("/a").await, fixture.value("/c").await), (Some(b"1".to_vec()), Some(b"1".to_vec())));
+    let wrong_permit = fixture.console.keys.move_key(&copy, &fixture.permit("/d").await, &mv("/d", first, false)).await;
+    assert_eq!(problem(wrong_permit).kind, ProblemKind::Internal, "a permit to copy renames nothing");
+    let expected_row = format!("key.move|Ok|orders /a|revision {}; renamed to /c", renamed.revision.0);
+    assert!(fixture.audit_log().await.contains(&expected_row));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_value_goes_only_where_its_mover_may_read_it_and_stays_masked() {
-    let stage = Stage::open(1).await;
-    let blind = stage.write("/blind/a", "hidden").await;
-    let secret = stage.write("/registry/secrets/a", "hidden").await;
+async fn moving_a_key_requires_read_access_and_cannot_unmask_it() {
+    let fixture = EditFixture::new(1).await;
+    let unreadable_revision = fixture.write("/blind/a", "hidden").await;
+    let secret_revision = fixture.write("/registry/secrets/a", "hidden").await;
     let rule =
         |prefix: &str, read| KeyRule { cluster: None, prefix: Key::raw(prefix), read, write: true, delete: true };
     let rules = vec![rule("/blind/", false), rule("/open/", true)];
-    let rights = Rights { key_rules: rules, ..Rights::of(Role::Operator) };
+    let rights = Rights { key_rules: rules, ..Rights::from_role(Role::Operator) };
     let anna = Actor { rights, ..Actor::cli() };
-    let scope = |key: &str| Scope::Keys(stage.cluster.clone(), key.as_bytes().to_vec());
+    let scope = |key: &str| Scope::Keys(fixture.cluster.clone(), key.as_bytes().to_vec());
     let from =
-        MovePermit::Rename(stage.console.auth.permit(&anna, scope("/blind/a")).await.expect("she may delete it"));
-    let to = stage.console.auth.permit(&anna, scope("/open/a")).await.expect("she may write it");
-    let mv =
-        |from: &str, seen, to: &str, keep| MoveKey { from: Key::raw(from), seen: Wide(seen), to: Key::raw(to), keep };
-    let refused = stage.console.keys.move_key(&from, &to, &mv("/blind/a", blind, "/open/a", false)).await;
-    assert_eq!(problem(refused).kind, ProblemKind::Forbidden);
-    assert_eq!(stage.value("/open/a").await, None);
-    assert!(stage.audit().await.iter().any(|row| row.starts_with("key.move|Denied|")));
+        MovePermit::Rename(fixture.console.auth.permit(&anna, scope("/blind/a")).await.expect("she may delete it"));
+    let to = fixture.console.auth.permit(&anna, scope("/open/a")).await.expect("she may write it");
+    let mv = |from: &str, mod_revision, to: &str, keep| MoveKey {
+        from: Key::raw(from),
+        expected_revision: JsonU64(mod_revision),
+        to: Key::raw(to),
+        keep,
+    };
+    let denied =
+        fixture.console.keys.move_key(&from, &to, &mv("/blind/a", unreadable_revision, "/open/a", false)).await;
+    assert_eq!(problem(denied).kind, ProblemKind::Forbidden);
+    assert_eq!(fixture.value("/open/a").await, None);
+    assert!(fixture.audit_log().await.iter().any(|row| row.starts_with("key.move|Denied|")));
 
     let masked = "/registry/secrets/a";
     for keep in [true, false] {
         let from = match keep {
-            true => MovePermit::Copy(stage.permit(masked).await),
-            false => MovePermit::Rename(stage.permit(masked).await),
+            true => MovePermit::Copy(fixture.permit(masked).await),
+            false => MovePermit::Rename(fixture.permit(masked).await),
         };
-        let to = stage.permit("/open/b").await;
-        let shown = stage.console.keys.move_key(&from, &to, &mv(masked, secret, "/open/b", keep)).await;
-        assert!(problem(shown).message_for("to").is_some_and(|why| why.contains("masked")));
+        let to = fixture.permit("/open/b").await;
+        let unmasking = fixture.console.keys.move_key(&from, &to, &mv(masked, secret_revision, "/open/b", keep)).await;
+        assert!(problem(unmasking).message_for("to").is_some_and(|message| message.contains("masked")));
     }
-    let (from, other) = (MovePermit::Rename(stage.permit(masked).await), "/registry/secrets/b");
-    let to = stage.permit(other).await;
-    let moved = stage.console.keys.move_key(&from, &to, &mv(masked, secret, other, false)).await.expect("still masked");
+    let (from, other) = (MovePermit::Rename(fixture.permit(masked).await), "/registry/secrets/b");
+    let to = fixture.permit(other).await;
+    let moved = fixture
+        .console
+        .keys
+        .move_key(&from, &to, &mv(masked, secret_revision, other, false))
+        .await
+        .expect("still masked");
     assert_eq!(moved.outcome, EditOutcome::Done);
 }

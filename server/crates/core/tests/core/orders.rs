@@ -7,7 +7,7 @@ use quorate_domain::{
     version::Version,
 };
 use quorate_store::{MasterKey, Store};
-use quorate_testkit::etcd::{EtcdCluster, VERSION, programs_for_console};
+use quorate_testkit::etcd::{EtcdCluster, VERSION, link_etcd_binaries};
 use std::sync::Arc;
 use tempfile::TempDir;
 
@@ -40,7 +40,7 @@ pub async fn console(etcd: &EtcdCluster, clock: Arc<dyn Clock>) -> (Console, Sto
 pub async fn console_with(
     etcd: &EtcdCluster,
     clock: Arc<dyn Clock>,
-    change: impl FnOnce(&mut Config),
+    configure: impl FnOnce(&mut Config),
 ) -> (Console, Store, TempDir) {
     // Sockets lie in it, whose paths must be short.
     let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
@@ -49,12 +49,12 @@ pub async fn console_with(
     let mut tx = store.begin().await.expect("a change");
     tx.insert_cluster(&record(etcd)).await.expect("the cluster");
     tx.commit().await.expect("commit");
-    programs_for_console(dir.path(), VERSION);
+    link_etcd_binaries(dir.path(), VERSION);
     let mut config = Config::new(dir.path().to_owned());
     // Tests must not download releases from the internet.
     config.etcd_download_url = "http://127.0.0.1:1".into();
-    change(&mut config);
+    configure(&mut config);
     let console = Console::new(store.clone(), clock, config);
-    console.bring_up().await.expect("up");
+    console.start().await.expect("up");
     (console, store, dir)
 }

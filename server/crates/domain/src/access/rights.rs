@@ -68,7 +68,8 @@ impl FromStr for ClusterRole {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub struct RoleIn {
+#[cfg_attr(feature = "openapi", schema(as = RoleIn))]
+pub struct RoleAssignment {
     /// The cluster.
     pub cluster: ClusterId,
     /// The role in this cluster.
@@ -87,45 +88,45 @@ pub struct TokenScope {
 
 impl TokenScope {
     /// Whether it is for some clusters only.
-    pub fn limited(&self) -> bool {
+    pub fn is_limited(&self) -> bool {
         !self.clusters.is_empty()
     }
 
     fn covers(&self, cluster: &ClusterId) -> bool {
-        !self.limited() || self.clusters.contains(cluster)
+        !self.is_limited() || self.clusters.contains(cluster)
     }
 
-    fn in_console(&self) -> Role {
-        if self.limited() { Role::Viewer } else { self.role }
+    fn console_role(&self) -> Role {
+        if self.is_limited() { Role::Viewer } else { self.role }
     }
 }
 
 /// Which clusters there are for somebody. What belongs to no cluster is there for all.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Seen {
+pub enum ClusterVisibility {
     /// All but these.
-    AllBut(Vec<ClusterId>),
+    AllExcept(Vec<ClusterId>),
     /// These, and no other.
     Only(Vec<ClusterId>),
 }
 
-impl Default for Seen {
+impl Default for ClusterVisibility {
     fn default() -> Self {
-        Self::AllBut(Vec::new())
+        Self::AllExcept(Vec::new())
     }
 }
 
-impl Seen {
+impl ClusterVisibility {
     /// Whether there is nothing that is not seen.
     pub fn is_all(&self) -> bool {
         *self == Self::default()
     }
 
     /// Whether `cluster` is seen.
-    pub fn sees(&self, cluster: &ClusterId) -> bool {
+    pub fn can_see(&self, cluster: &ClusterId) -> bool {
         match self {
-            Self::AllBut(hidden) => !hidden.contains(cluster),
-            Self::Only(seen) => seen.contains(cluster),
+            Self::AllExcept(hidden) => !hidden.contains(cluster),
+            Self::Only(visible) => visible.contains(cluster),
         }
     }
 }
@@ -136,7 +137,7 @@ pub struct Rights {
     /// The role in the console, and in every cluster that is not in `clusters`.
     pub role: Role,
     /// The clusters with a role of their own, each once.
-    pub clusters: Vec<RoleIn>,
+    pub clusters: Vec<RoleAssignment>,
     /// What one may do with keys, where that is not what the role says.
     pub key_rules: Vec<KeyRule>,
     /// For a token what it was given; all above is its owner's.
@@ -145,7 +146,7 @@ pub struct Rights {
 
 impl Rights {
     /// Those of somebody who is `role` everywhere.
-    pub fn of(role: Role) -> Self {
+    pub fn from_role(role: Role) -> Self {
         Self { role, clusters: Vec::new(), key_rules: Vec::new(), token: None }
     }
 
@@ -155,11 +156,11 @@ impl Rights {
     pub fn allows(&self, action: Action, scope: &Scope) -> bool {
         match scope {
             Scope::Global => {
-                let token = self.token.as_ref().map(TokenScope::in_console);
+                let token = self.token.as_ref().map(TokenScope::console_role);
                 allows(self.role, action) && token_allows(token, Some(self.role), action)
             }
             Scope::Cluster(cluster) => {
-                self.allows_in(action, cluster, |role| keys::may_somewhere(role, &self.key_rules, action, cluster))
+                self.allows_in(action, cluster, |role| keys::allows_any_key(role, &self.key_rules, action, cluster))
             }
             Scope::Keys(cluster, key) => self.allows_key(action, cluster, key),
         }
@@ -167,19 +168,19 @@ impl Rights {
 
     /// The same with every key of `cluster` that starts with `key`, as of [`Scope::Keys`].
     pub fn allows_key(&self, action: Action, cluster: &ClusterId, key: &[u8]) -> bool {
-        self.allows_in(action, cluster, |role| keys::may(role, &self.key_rules, action, cluster, key))
+        self.allows_in(action, cluster, |role| keys::allows_prefix(role, &self.key_rules, action, cluster, key))
     }
 
     /// Whether `action` may be done in `cluster`, where `owner_may` says so of the owner's role there.
-    fn allows_in(&self, action: Action, cluster: &ClusterId, owner_may: impl FnOnce(Role) -> bool) -> bool {
-        let (role, token) = (self.owner_in(cluster), self.token.as_ref().map(|token| token.role));
-        role.is_some_and(owner_may) && token_allows(token, role, action)
+    fn allows_in(&self, action: Action, cluster: &ClusterId, owner_allows: impl FnOnce(Role) -> bool) -> bool {
+        let (role, token) = (self.owner_role_in(cluster), self.token.as_ref().map(|token| token.role));
+        role.is_some_and(owner_allows) && token_allows(token, role, action)
     }
 
     /// The role in `cluster`; none where it is not seen.
     pub fn role_in(&self, cluster: &ClusterId) -> Option<Role> {
         let token = self.token.as_ref().map(|token| token.role);
-        self.owner_in(cluster).map(|role| capped(token, role))
+        self.owner_role_in(cluster).map(|role| cap_to_token_role(token, role))
     }
 
     /// The role in `scope`; none where its cluster is not seen.
@@ -192,88 +193,93 @@ impl Rights {
 
     /// The role in the console.
     pub fn console_role(&self) -> Role {
-        capped(self.token.as_ref().map(TokenScope::in_console), self.role)
+        cap_to_token_role(self.token.as_ref().map(TokenScope::console_role), self.role)
     }
 
     /// Whether there is such a cluster for this one.
-    pub fn sees(&self, cluster: &ClusterId) -> bool {
-        self.owner_in(cluster).is_some()
+    pub fn can_see(&self, cluster: &ClusterId) -> bool {
+        self.owner_role_in(cluster).is_some()
     }
 
     /// Whether it sees what belongs to `cluster`, or to none.
-    pub fn sees_of(&self, cluster: Option<&ClusterId>) -> bool {
-        cluster.is_none_or(|cluster| self.sees(cluster))
+    pub fn can_see_object_in(&self, cluster: Option<&ClusterId>) -> bool {
+        cluster.is_none_or(|cluster| self.can_see(cluster))
     }
 
     /// The clusters that are seen.
-    pub fn seen(&self) -> Seen {
-        match self.token.as_ref().filter(|token| token.limited()) {
-            Some(token) => Seen::Only(token.clusters.iter().filter(|cluster| self.sees(cluster)).cloned().collect()),
+    pub fn visible_clusters(&self) -> ClusterVisibility {
+        match self.token.as_ref().filter(|token| token.is_limited()) {
+            Some(token) => ClusterVisibility::Only(
+                token.clusters.iter().filter(|cluster| self.can_see(cluster)).cloned().collect(),
+            ),
             None => {
-                let none = self.clusters.iter().filter(|of| of.role == ClusterRole::None);
-                Seen::AllBut(none.map(|of| of.cluster.clone()).collect())
+                let hidden = self.clusters.iter().filter(|assignment| assignment.role == ClusterRole::None);
+                ClusterVisibility::AllExcept(hidden.map(|assignment| assignment.cluster.clone()).collect())
             }
         }
     }
 
     /// Whether it is a token for other clusters than this one; then it is told so, whether there is such a cluster or not.
-    pub fn is_for_others(&self, cluster: &ClusterId) -> bool {
+    pub fn token_excludes(&self, cluster: &ClusterId) -> bool {
         self.token.as_ref().is_some_and(|token| !token.covers(cluster))
     }
 
     /// The strongest role it has anywhere.
-    pub fn most(&self) -> Role {
+    pub fn highest_role(&self) -> Role {
         let console = self.console_role();
-        match self.token.as_ref().filter(|token| token.limited()) {
+        match self.token.as_ref().filter(|token| token.is_limited()) {
             Some(token) => token.clusters.iter().filter_map(|cluster| self.role_in(cluster)).fold(console, Role::max),
-            None => self.clusters.iter().filter_map(|of| self.role_in(&of.cluster)).fold(console, Role::max),
+            None => {
+                self.clusters.iter().filter_map(|assignment| self.role_in(&assignment.cluster)).fold(console, Role::max)
+            }
         }
     }
 
     /// The prefixes below which `action` may be done with keys of `cluster`; none for everywhere, no prefix for nowhere.
     pub fn prefixes(&self, action: Action, cluster: &ClusterId) -> Option<Vec<Key>> {
-        match self.owner_in(cluster) {
+        match self.owner_role_in(cluster) {
             Some(role) if token_allows(self.token.as_ref().map(|token| token.role), Some(role), action) => {
-                keys::prefixes(role, &self.key_rules, action, cluster)
+                keys::allowed_prefixes(role, &self.key_rules, action, cluster)
             }
             _ => Some(Vec::new()),
         }
     }
 
     /// Whether rules for keys say anything about `cluster`: an admin there is never narrowed.
-    pub fn ruled_in(&self, cluster: &ClusterId) -> bool {
-        self.owner_in(cluster) != Some(Role::Admin) && self.key_rules.iter().any(|rule| rule.concerns(cluster))
+    pub fn has_key_rules_in(&self, cluster: &ClusterId) -> bool {
+        self.owner_role_in(cluster) != Some(Role::Admin) && self.key_rules.iter().any(|rule| rule.applies_to(cluster))
     }
 
     /// Whether rules for keys can narrow it anywhere.
-    pub fn ruled(&self) -> bool {
-        !self.admin_everywhere() && !self.key_rules.is_empty()
+    pub fn has_key_rules(&self) -> bool {
+        !self.is_admin_everywhere() && !self.key_rules.is_empty()
     }
 
     /// Whether rules for keys let it change keys where it is a viewer: there a token that is a viewer may do so, too.
-    pub fn writes_as_viewer(&self) -> bool {
-        let viewer = self.role == Role::Viewer || self.clusters.iter().any(|of| of.role == ClusterRole::Viewer);
-        viewer && self.key_rules.iter().any(|rule| rule.write || rule.delete)
+    pub fn can_write_as_viewer(&self) -> bool {
+        let is_viewer =
+            self.role == Role::Viewer || self.clusters.iter().any(|assignment| assignment.role == ClusterRole::Viewer);
+        is_viewer && self.key_rules.iter().any(|rule| rule.write || rule.delete)
     }
 
     /// Whether it is an admin in the console and in every cluster; a token's owner is, for a token.
-    pub fn admin_everywhere(&self) -> bool {
-        self.role == Role::Admin && self.clusters.iter().all(|of| of.role == ClusterRole::Admin)
+    pub fn is_admin_everywhere(&self) -> bool {
+        self.role == Role::Admin && self.clusters.iter().all(|assignment| assignment.role == ClusterRole::Admin)
     }
 
     /// The owner's role in `cluster`; none where the owner does not see it, or the token is for others.
-    fn owner_in(&self, cluster: &ClusterId) -> Option<Role> {
-        if self.is_for_others(cluster) {
+    fn owner_role_in(&self, cluster: &ClusterId) -> Option<Role> {
+        if self.token_excludes(cluster) {
             return None;
         }
-        match self.clusters.iter().find(|of| of.cluster == *cluster) {
-            Some(of) => of.role.role(),
+        match self.clusters.iter().find(|assignment| assignment.cluster == *cluster) {
+            Some(assignment) => assignment.role.role(),
             None => Some(self.role),
         }
     }
 }
 
-fn capped(token: Option<Role>, role: Role) -> Role {
+fn cap_to_token_role(token: Option<Role>, role: Role) -> Role {
     token.map_or(role, |token| token.min(role))
 }
 

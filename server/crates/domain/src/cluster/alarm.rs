@@ -34,10 +34,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn alarms_are_found_among_other_complaints() {
+    fn parses_alarms_among_other_errors() {
         let errors = ["memberID:10501334649042878790 alarm:NOSPACE ".to_owned(), "etcdserver: no leader".to_owned()];
-        let found = alarms(&errors);
-        assert_eq!(found, [Alarm { member: MemberId(10_501_334_649_042_878_790), name: "NOSPACE".into() }]);
+        let parsed = alarms(&errors);
+        assert_eq!(parsed, [Alarm { member: MemberId(10_501_334_649_042_878_790), name: "NOSPACE".into() }]);
         assert!(alarms(&["memberID:x alarm:NOSPACE".into(), String::new()]).is_empty());
         assert_eq!(alarms(&["alarm:CORRUPT ".into()]), [Alarm { member: MemberId(0), name: CORRUPT.into() }]);
     }

@@ -11,10 +11,11 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-const REGISTER: &str = "Register the host, then select it under Actions → Connection";
-const DISCOVER: &str = "If etcd runs under systemd, select the member's host again under Actions → Connection. Otherwise, \
+const REMEDY_REGISTER_HOST: &str = "Register the host, then select it under Actions → Connection";
+const REMEDY_REDISCOVER: &str = "If etcd runs under systemd, select the member's host again under Actions → Connection. Otherwise, \
      use the tool that starts etcd";
-const IMPORT: &str = "On the Security tab, import the CA with its key, or supply a certificate for the member";
+const REMEDY_IMPORT_CA: &str =
+    "On the Security tab, import the CA with its key, or supply a certificate for the member";
 
 /// Whether a kind of operation can run on a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +49,7 @@ pub fn capabilities(record: &ClusterRecord, pki: &ClusterPki) -> Vec<Capability>
 
 /// Whether `kind` can run on a cluster, and if not, what would enable it.
 pub fn capability(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Capability {
-    let limits = [version(record, kind), members(record, kind), certificates(record, pki, kind)];
+    let limits = [version_limit(record, kind), member_limit(record, kind), certificate_limit(record, pki, kind)];
     // The first refusal, or else the first restriction.
     let limit = limits.into_iter().flatten().min_by_key(|limit| limit.possible);
     let Limit { possible, reason, remedy } =
@@ -77,12 +78,12 @@ pub fn capability_checks(capabilities: &[Capability], scheme: Scheme) -> Vec<Che
     groups.sort_by_key(|(capability, _)| capability.possible);
     let check = |(Capability { possible, reason, remedy, .. }, labels): (&Capability, Vec<&str>)| {
         let labels = labels.join(", ");
-        let (verdict, answer) = match (*possible, reason.is_empty()) {
+        let (verdict, message) = match (*possible, reason.is_empty()) {
             (true, true) => (Verdict::Pass, format!("Available: {labels}")),
             (true, false) => (Verdict::Warn, format!("Restricted: {labels}. {reason}")),
             (false, _) => (Verdict::Warn, format!("Not available: {labels}. {reason}")),
         };
-        Check::new("capability", "", verdict, answer, remedy)
+        Check::new("capability", "", verdict, message, remedy)
     };
     groups.into_iter().map(check).collect()
 }
@@ -95,16 +96,16 @@ enum Access {
 }
 
 /// On how many members a kind needs that access.
-enum Needed {
+enum RequiredMembers {
     All,
     /// At least one; the text says what happens to the others.
-    One(&'static str),
+    AtLeastOne(&'static str),
     /// None; the text says what happens to members without it.
     Optional(&'static str),
 }
 
-fn needs(kind: OperationKind) -> Option<(Access, Needed)> {
-    use {Access::*, Needed::*, OperationKind as K};
+fn required_access(kind: OperationKind) -> Option<(Access, RequiredMembers)> {
+    use {Access::*, OperationKind as K, RequiredMembers::*};
     Some(match kind {
         K::DowngradeCluster
         | K::EditSettings
@@ -114,12 +115,14 @@ fn needs(kind: OperationKind) -> Option<(Access, Needed)> {
         | K::ReturnFromRestore
         | K::RotateCa
         | K::UpgradeCluster => (Configuration, All),
-        K::AddMember | K::ReplaceMember => (Configuration, One("You must update initial-cluster on some members")),
-        K::RepairCorruption | K::RepairDrift | K::UpdateMemberUrls => {
-            (Configuration, One("Not available for some members"))
+        K::AddMember | K::ReplaceMember => {
+            (Configuration, AtLeastOne("You must update initial-cluster on some members"))
         }
-        K::RescueCluster => (Configuration, One("Some members are left out, and you must stop them")),
-        K::RollingRestart => (Service, One("Not available for some members")),
+        K::RepairCorruption | K::RepairDrift | K::UpdateMemberUrls => {
+            (Configuration, AtLeastOne("Not available for some members"))
+        }
+        K::RescueCluster => (Configuration, AtLeastOne("Some members are left out, and you must stop them")),
+        K::RollingRestart => (Service, AtLeastOne("Not available for some members")),
         K::RemoveMember | K::ShrinkCluster | K::UninstallCluster => (Service, Optional("You must stop etcd yourself")),
         K::AdoptCluster
         | K::Compact
@@ -138,9 +141,9 @@ fn needs(kind: OperationKind) -> Option<(Access, Needed)> {
     })
 }
 
-fn version(record: &ClusterRecord, kind: OperationKind) -> Option<Limit> {
+fn version_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Limit> {
     use OperationKind as K;
-    let changes_members = needs(kind).is_some() || matches!(kind, K::MoveLeader | K::PromoteMember);
+    let changes_members = required_access(kind).is_some() || matches!(kind, K::MoveLeader | K::PromoteMember);
     if record.version >= Version::OLDEST_MANAGED
         || !changes_members
         || matches!(kind, K::RepairCorruption | K::UninstallCluster | K::UpgradeCluster)
@@ -156,47 +159,53 @@ fn obstacle(member: &ClusterMemberRecord, access: Access) -> Option<String> {
         return Some("its host is not registered in the console".into());
     }
     let unreadable = member.layout.unreadable().filter(|_| matches!(access, Access::Configuration));
-    member.layout.steerable().err().or(unreadable.map(str::to_owned))
+    member.layout.check_controllable().err().or(unreadable.map(str::to_owned))
 }
 
-fn members(record: &ClusterRecord, kind: OperationKind) -> Option<Limit> {
-    let (access, needed) = needs(kind)?;
+fn member_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Limit> {
+    let (access, needed) = required_access(kind)?;
     let blocked: Vec<(&ClusterMemberRecord, String)> =
         record.members.iter().filter_map(|member| Some((member, obstacle(member, access)?))).collect();
-    let remedy = if blocked.first()?.0.host.is_none() { REGISTER } else { DISCOVER };
+    let remedy = if blocked.first()?.0.host.is_none() { REMEDY_REGISTER_HOST } else { REMEDY_REDISCOVER };
     let mut groups: Vec<(Vec<&str>, &str)> = Vec::new();
-    for (member, why) in &blocked {
-        match groups.iter_mut().find(|(_, known)| known == why) {
+    for (member, reason) in &blocked {
+        match groups.iter_mut().find(|(_, group_reason)| group_reason == reason) {
             Some((names, _)) => names.push(&member.name),
-            None => groups.push((vec![member.name.as_str()], why.as_str())),
+            None => groups.push((vec![member.name.as_str()], reason.as_str())),
         }
     }
-    let which: Vec<String> = groups.iter().map(|(names, why)| format!("{}: {why}", names.join(", "))).collect();
-    let which = which.join("; ");
+    let details: Vec<String> = groups.iter().map(|(names, reason)| format!("{}: {reason}", names.join(", "))).collect();
+    let details = details.join("; ");
     let consequence = match needed {
-        Needed::One(consequence) if blocked.len() < record.members.len() => consequence,
-        Needed::Optional(consequence) => consequence,
-        Needed::All | Needed::One(_) => return refused(format!("The console cannot manage {which}"), remedy),
+        RequiredMembers::AtLeastOne(consequence) if blocked.len() < record.members.len() => consequence,
+        RequiredMembers::Optional(consequence) => consequence,
+        RequiredMembers::All | RequiredMembers::AtLeastOne(_) => {
+            return refused(format!("The console cannot manage {details}"), remedy);
+        }
     };
-    Some(Limit { possible: true, reason: format!("{consequence} ({which})"), remedy })
+    Some(Limit { possible: true, reason: format!("{consequence} ({details})"), remedy })
 }
 
-fn certificates(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Option<Limit> {
+fn certificate_limit(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Option<Limit> {
     use OperationKind as K;
     let plain = |url: &String| url.starts_with("http:");
-    let clients = record.scheme == Scheme::Https;
-    let peers = record.members.iter().any(|member| !plain(&member.peer_url));
+    let client_tls = record.scheme == Scheme::Https;
+    let peer_tls = record.members.iter().any(|member| !plain(&member.peer_url));
     let no_issuer = pki.current.is_none() && pki.supplied.is_empty();
     match kind {
         // Only the plan can see whether the new host already has a certificate.
-        K::AddMember | K::ReplaceMember if (clients || peers) && no_issuer => {
+        K::AddMember | K::ReplaceMember if (client_tls || peer_tls) && no_issuer => {
             let reason =
                 "The console does not have the CA key, so the new member's host must already have a certificate";
-            Some(Limit { possible: true, reason: reason.into(), remedy: IMPORT })
+            Some(Limit { possible: true, reason: reason.into(), remedy: REMEDY_IMPORT_CA })
         }
-        K::RenewCertificates if clients && no_issuer => refused("The console does not have the CA key", IMPORT),
-        K::RenewCertificates | K::RotateCa if !clients => refused("The cluster does not use TLS", "Enable TLS first"),
-        K::EnableTls if clients && !record.members.iter().any(|member| plain(&member.peer_url)) => {
+        K::RenewCertificates if client_tls && no_issuer => {
+            refused("The console does not have the CA key", REMEDY_IMPORT_CA)
+        }
+        K::RenewCertificates | K::RotateCa if !client_tls => {
+            refused("The cluster does not use TLS", "Enable TLS first")
+        }
+        K::EnableTls if client_tls && !record.members.iter().any(|member| plain(&member.peer_url)) => {
             refused("The cluster already uses TLS", "")
         }
         _ => None,
@@ -221,45 +230,52 @@ mod tests {
         ClusterRecord { scheme, members: (1..).zip(layouts).map(member).collect(), ..cluster_record() }
     }
 
-    fn ask(record: &ClusterRecord, kind: K) -> Capability {
+    fn capability_of(record: &ClusterRecord, kind: K) -> Capability {
         capability(record, &ClusterPki::default(), kind)
     }
 
-    fn impossible(record: &ClusterRecord) -> Vec<K> {
-        K::ALL.iter().copied().filter(|&kind| !ask(record, kind).possible).collect()
+    fn unavailable_kinds(record: &ClusterRecord) -> Vec<K> {
+        K::ALL.iter().copied().filter(|&kind| !capability_of(record, kind).possible).collect()
     }
 
     #[test]
     fn only_tls_restricts_a_cluster_under_systemd() {
-        let of_0_1_0 = Layout { conf: String::new(), not_here: "its settings are flags".into(), ..Layout::default() };
-        let layouts = [Layout::default(), of_0_1_0];
-        assert_eq!(impossible(&cluster(Scheme::Http, &layouts)), [K::RenewCertificates, K::RotateCa]);
+        let from_release_0_1_0 =
+            Layout { conf: String::new(), unmanaged_reason: "its settings are flags".into(), ..Layout::default() };
+        let layouts = [Layout::default(), from_release_0_1_0];
+        assert_eq!(unavailable_kinds(&cluster(Scheme::Http, &layouts)), [K::RenewCertificates, K::RotateCa]);
         let tls = cluster(Scheme::Https, &layouts);
-        assert_eq!(impossible(&tls), [K::EnableTls, K::RenewCertificates]);
-        assert_eq!(ask(&tls, K::AddMember).remedy, IMPORT);
+        assert_eq!(unavailable_kinds(&tls), [K::EnableTls, K::RenewCertificates]);
+        assert_eq!(capability_of(&tls, K::AddMember).remedy, REMEDY_IMPORT_CA);
     }
 
     #[test]
-    fn members_in_containers_keep_what_the_etcd_api_allows() {
+    fn members_in_containers_support_api_only_operations() {
         let container = Layout::unmanaged("its etcd runs in a container");
         let all = cluster(Scheme::Http, &[container.clone(), container.clone()]);
         for kind in [K::MoveLeader, K::PromoteMember, K::RemoveMember, K::ImportKeys, K::SetAuthentication] {
-            assert!(ask(&all, kind).possible, "{kind:?}");
+            assert!(capability_of(&all, kind).possible, "{kind:?}");
         }
         for kind in [K::AddMember, K::RollingRestart, K::RestoreInPlace, K::RescueCluster] {
-            assert_eq!(ask(&all, kind).reason, "The console cannot manage m1, m2: its etcd runs in a container");
+            assert_eq!(
+                capability_of(&all, kind).reason,
+                "The console cannot manage m1, m2: its etcd runs in a container"
+            );
         }
         let mixed = cluster(Scheme::Http, &[Layout::default(), container]);
-        let recovery = ask(&mixed, K::RescueCluster);
+        let recovery = capability_of(&mixed, K::RescueCluster);
         assert!(recovery.possible && recovery.reason.contains("m2"), "{recovery:?}");
-        assert!(!ask(&mixed, K::RestoreInPlace).possible);
+        assert!(!capability_of(&mixed, K::RestoreInPlace).possible);
     }
 
     #[test]
     fn an_unreadable_unit_can_restart_and_an_old_version_is_only_monitored() {
-        let script = cluster(Scheme::Http, &[Layout { not_here: "it runs a script".into(), ..Layout::default() }]);
-        assert!(ask(&script, K::RollingRestart).possible && !ask(&script, K::EditSettings).possible);
+        let script =
+            cluster(Scheme::Http, &[Layout { unmanaged_reason: "it runs a script".into(), ..Layout::default() }]);
+        assert!(
+            capability_of(&script, K::RollingRestart).possible && !capability_of(&script, K::EditSettings).possible
+        );
         let old = ClusterRecord { version: Version::new(3, 4, 23), ..cluster(Scheme::Http, &[Layout::default()]) };
-        assert!(ask(&old, K::CopyKeys).possible && !ask(&old, K::MoveLeader).possible);
+        assert!(capability_of(&old, K::CopyKeys).possible && !capability_of(&old, K::MoveLeader).possible);
     }
 }

@@ -5,16 +5,17 @@
 //! order of [`map_numbers`]. Zeros are left empty and trailing zeros are omitted.
 
 use super::ClusterView;
-use crate::{ids::ClusterId, wide::Wide};
+use crate::{ids::ClusterId, json_u64::JsonU64};
 
 /// Replaces each number that changes during normal operation. Numbers that change on every poll come first.
 fn map_numbers(view: &mut ClusterView, map: &mut dyn FnMut(i64) -> i64) {
-    let wide = |number: Wide, map: &mut dyn FnMut(i64) -> i64| Wide(map(number.0.cast_signed()).cast_unsigned());
-    view.seq = wide(view.seq, map);
+    let map_u64 =
+        |number: JsonU64, map: &mut dyn FnMut(i64) -> i64| JsonU64(map(number.0.cast_signed()).cast_unsigned());
+    view.seq = map_u64(view.seq, map);
     view.taken_at.0 = map(view.taken_at.0);
     for member in &mut view.members {
-        if let Some(seen) = &mut member.last_seen {
-            seen.0 = map(seen.0);
+        if let Some(last_seen) = &mut member.last_seen {
+            last_seen.0 = map(last_seen.0);
         }
         if let Some(status) = &mut member.status {
             status.answer_micros = u32::try_from(map(status.answer_micros.into())).unwrap_or(u32::MAX);
@@ -23,7 +24,7 @@ fn map_numbers(view: &mut ClusterView, map: &mut dyn FnMut(i64) -> i64) {
     for status in view.members.iter_mut().filter_map(|member| member.status.as_mut()) {
         let counters = [&mut status.raft_index, &mut status.raft_applied, &mut status.revision];
         for number in counters.into_iter().chain([&mut status.db_size, &mut status.db_size_in_use]) {
-            *number = wide(*number, map);
+            *number = map_u64(*number, map);
         }
     }
     for unit in view.members.iter_mut().filter_map(|member| member.unit.as_mut()) {

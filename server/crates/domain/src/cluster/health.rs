@@ -74,7 +74,7 @@ impl MemberView {
     pub fn connection_error(&self) -> Option<String> {
         let Reachability::Unreachable { reason, .. } = &self.reachability else { return None };
         let address = self.client_urls.first().or(self.peer_urls.first()).unwrap_or(&self.name);
-        self.silent().then(|| format!("{address}: {reason}"))
+        self.poll_failed().then(|| format!("{address}: {reason}"))
     }
 }
 
@@ -95,7 +95,7 @@ impl ClusterView {
     /// The condition that determines the health.
     pub fn health_reason(&self) -> HealthReason {
         let down = |m: &MemberView| m.reachability != Reachability::Answering;
-        if !self.known() {
+        if !self.is_polled() {
             HealthReason::NotPolled
         } else if !self.tolerance.has_quorum() {
             if self.quorum_is_lost() { HealthReason::NoQuorum } else { HealthReason::Unreachable }
@@ -128,18 +128,18 @@ impl ClusterView {
     fn quorum_is_lost(&self) -> bool {
         let stopped = |m: &&MemberView| {
             let inactive = m.unit.as_ref().is_some_and(|unit| matches!(unit.active.as_str(), "inactive" | "failed"));
-            m.silent() && inactive
+            m.poll_failed() && inactive
         };
-        let may_run = self.tolerance.voters.saturating_sub(self.voters().filter(stopped).count());
+        let possibly_running = self.tolerance.voters.saturating_sub(self.voters().filter(stopped).count());
         let leaderless = self.leader.is_none() && self.reachable_voters() > 0;
-        leaderless || may_run < self.tolerance.quorum || self.reachable_voters() == self.tolerance.voters
+        leaderless || possibly_running < self.tolerance.quorum || self.reachable_voters() == self.tolerance.voters
     }
 
     fn health_text(&self, reason: HealthReason) -> String {
-        let t = self.tolerance;
-        let votes = format!("{} of {} voters", t.healthy, t.voters);
+        let tolerance = self.tolerance;
+        let votes = format!("{} of {} voters", tolerance.healthy, tolerance.voters);
         match reason {
-            HealthReason::Healthy => format!("Healthy: {votes}, can lose {}", t.can_lose()),
+            HealthReason::Healthy => format!("Healthy: {votes}, can lose {}", tolerance.can_lose()),
             HealthReason::NotPolled => "Not polled yet".to_owned(),
             HealthReason::Unreachable => {
                 let error = self.voters().find_map(MemberView::connection_error);
@@ -151,22 +151,28 @@ impl ClusterView {
             }
             HealthReason::Electing => "Electing a leader".to_owned(),
             HealthReason::Alarm => format!("Alarm: {}", self.alarms.first().map_or("", String::as_str)),
-            HealthReason::VoterDown if t.can_lose() == 0 => format!("At risk: {votes}, one more failure stops writes"),
-            HealthReason::VoterDown => format!("At risk: {votes}, can lose {}", t.can_lose()),
+            HealthReason::VoterDown if tolerance.can_lose() == 0 => {
+                format!("At risk: {votes}, one more failure stops writes")
+            }
+            HealthReason::VoterDown => format!("At risk: {votes}, can lose {}", tolerance.can_lose()),
             HealthReason::LearnerDown => {
                 let learner = self.members.iter().find(|m| m.reachability != Reachability::Answering);
                 format!("Learner {} is unreachable", learner.map_or("", |m| m.name.as_str()))
             }
             HealthReason::Unfenced => {
-                format!("Not fenced: {}; {votes}, can lose {}", self.unfenced.join(", "), t.can_lose())
+                format!("Not fenced: {}; {votes}, can lose {}", self.unfenced.join(", "), tolerance.can_lose())
             }
         }
     }
 
     /// For a cluster without quorum: "2 of 4 voters reachable, 3 needed".
     pub fn reachable_text(&self) -> String {
-        let (reachable, t) = (self.reachable_voters(), self.tolerance);
-        let lack = if reachable < t.quorum { format!("{} needed", t.quorum) } else { "no leader elected".to_owned() };
-        format!("{reachable} of {} voters reachable, {lack}", t.voters)
+        let (reachable, tolerance) = (self.reachable_voters(), self.tolerance);
+        let cause = if reachable < tolerance.quorum {
+            format!("{} needed", tolerance.quorum)
+        } else {
+            "no leader elected".to_owned()
+        };
+        format!("{reachable} of {} voters reachable, {cause}", tolerance.voters)
     }
 }

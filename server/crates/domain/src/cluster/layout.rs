@@ -5,7 +5,7 @@ use crate::etcd_conf::CONF_PATH;
 use serde::{Deserialize, Serialize};
 
 /// The unit that the guide installs.
-pub const GUIDES_UNIT: &str = "etcd.service";
+pub const DEFAULT_UNIT: &str = "etcd.service";
 
 /// The etcd unit and configuration file on a member's host. The default is `etcd.service` with `/etc/etcd/etcd.conf`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,18 +16,19 @@ pub struct Layout {
     /// Path of the YAML configuration file, or of the unit if its configuration is not understood; otherwise empty.
     pub conf: String,
     /// Why the console cannot manage this member's service or files; empty if it can manage both.
-    pub not_here: String,
+    #[serde(rename = "not_here")]
+    pub unmanaged_reason: String,
 }
 
 impl Default for Layout {
     fn default() -> Self {
-        Self { unit: GUIDES_UNIT.into(), conf: CONF_PATH.into(), not_here: String::new() }
+        Self { unit: DEFAULT_UNIT.into(), conf: CONF_PATH.into(), unmanaged_reason: String::new() }
     }
 }
 
 impl Layout {
     /// Whether it is what an install leaves.
-    pub fn is_guides(&self) -> bool {
+    pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
@@ -35,25 +36,25 @@ impl Layout {
     ///
     /// # Errors
     /// In words.
-    pub fn steerable(&self) -> Result<(), String> {
-        if self.unit.is_empty() { Err(self.why()) } else { Ok(()) }
+    pub fn check_controllable(&self) -> Result<(), String> {
+        if self.unit.is_empty() { Err(self.reason()) } else { Ok(()) }
     }
 
     /// A member that the console cannot stop, start or configure.
-    pub fn unmanaged(why: impl Into<String>) -> Self {
-        Self { unit: String::new(), conf: String::new(), not_here: why.into() }
+    pub fn unmanaged(reason: impl Into<String>) -> Self {
+        Self { unit: String::new(), conf: String::new(), unmanaged_reason: reason.into() }
     }
 
     /// Why discovery could not read the unit's configuration. Release 0.1.0 also stored a reason, but no file, for
     /// variables and flags, which are supported now.
     pub(super) fn unreadable(&self) -> Option<&str> {
-        (!self.conf.is_empty() && !self.not_here.is_empty()).then_some(&self.not_here)
+        (!self.conf.is_empty() && !self.unmanaged_reason.is_empty()).then_some(&self.unmanaged_reason)
     }
 
-    fn why(&self) -> String {
-        match self.not_here.as_str() {
+    fn reason(&self) -> String {
+        match self.unmanaged_reason.as_str() {
             "" => "the console cannot determine how etcd is started on this host".to_owned(),
-            why => why.to_owned(),
+            reason => reason.to_owned(),
         }
     }
 }

@@ -32,7 +32,7 @@ const V2: Value = Managed("It belongs to the v2 proxy, which is not a cluster me
 
 const fn setting(name: &'static str, value: Value) -> Setting {
     let since = Version::new(3, 0, 0);
-    Setting { name, value, in_yaml: true, since, last_line: u16::MAX, successor: Successor::None }
+    Setting { name, value, in_yaml: true, since, last_minor: u16::MAX, successor: Successor::None }
 }
 
 impl Setting {
@@ -40,8 +40,8 @@ impl Setting {
         Self { since: Version::new(3, minor, patch), ..self }
     }
 
-    const fn until(self, last_line: u16) -> Self {
-        Self { last_line, ..self }
+    const fn until(self, last_minor: u16) -> Self {
+        Self { last_minor, ..self }
     }
 
     const fn obsolete(self) -> Self {

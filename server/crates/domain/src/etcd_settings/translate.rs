@@ -19,18 +19,18 @@ pub struct Translation {
 /// Translates `settings` from one release to another of the same or an adjacent line. Unknown settings are left alone.
 pub fn translate(settings: &Settings, from: Version, to: Version) -> Translation {
     let (mut after, mut dropped) = (settings.clone(), Vec::new());
-    let written = settings.get(FEATURE_GATES).map(|gates| value::gates(gates)).unwrap_or_default();
-    let mut gates = written.clone();
-    let upwards = to.minor > from.minor;
+    let configured_gates = settings.get(FEATURE_GATES).map(|gates| value::parse_gates(gates)).unwrap_or_default();
+    let mut gates = configured_gates.clone();
+    let is_upgrade = to.minor > from.minor;
     for (name, value) in settings.iter().filter(|(name, _)| *name != FEATURE_GATES) {
         let Some(setting) = find(name) else { continue };
         let new_name = match setting.successor {
-            Successor::Gate(gate) if upwards && feature_gates(to).any(|known| known == gate) => {
+            Successor::Gate(gate) if is_upgrade && feature_gates(to).any(|known| known == gate) => {
                 gates.entry(gate.to_owned()).or_insert(value::is_true(value));
                 None
             }
-            Successor::Renamed(new) if upwards && find(new).is_some_and(|new| new.exists_in(to)) => Some(new),
-            _ if setting.exists_in(to) || !(setting.exists_in(from) || upwards) => continue,
+            Successor::Renamed(new) if is_upgrade && find(new).is_some_and(|new| new.exists_in(to)) => Some(new),
+            _ if setting.exists_in(to) || !(setting.exists_in(from) || is_upgrade) => continue,
             successor => {
                 let old = predecessor(name, to).map(|old| old.name);
                 let is_off = matches!(value.as_str(), "false" | "False" | "0");
@@ -44,7 +44,7 @@ pub fn translate(settings: &Settings, from: Version, to: Version) -> Translation
         }
     }
     if to.minor < from.minor {
-        for (gate, on) in written.iter().filter(|(gate, _)| !feature_gates(to).any(|known| known == *gate)) {
+        for (gate, on) in configured_gates.iter().filter(|(gate, _)| !feature_gates(to).any(|known| known == *gate)) {
             gates.remove(gate);
             match predecessor(gate, to) {
                 Some(old) => drop(after.insert(old.name.into(), on.to_string())),
@@ -52,9 +52,9 @@ pub fn translate(settings: &Settings, from: Version, to: Version) -> Translation
             }
         }
     }
-    if gates != written {
+    if gates != configured_gates {
         after.remove(FEATURE_GATES);
-        after.extend((!gates.is_empty()).then(|| (FEATURE_GATES.to_owned(), joined(&gates))));
+        after.extend((!gates.is_empty()).then(|| (FEATURE_GATES.to_owned(), format_gates(&gates))));
     }
     if to.minor != from.minor {
         replace_retired_values(settings, &mut after);
@@ -75,7 +75,7 @@ fn replace_retired_values(before: &Settings, after: &mut Settings) {
     after.retain(|name, value| name != "v2-deprecation" && (name != "logger" || value == "zap"));
 }
 
-fn joined(gates: &BTreeMap<String, bool>) -> String {
+fn format_gates(gates: &BTreeMap<String, bool>) -> String {
     gates.iter().map(|(gate, on)| format!("{gate}={on}")).collect::<Vec<_>>().join(",")
 }
 
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lost_effect_is_reported() {
+    fn reports_only_dropped_settings_that_had_an_effect() {
         let sample =
             "discovery-fallback:proxy enable-v2:false proxy:off proxy-dial-timeout:1000 v2-deprecation:not-yet";
         let (after, translation) = run(sample, "3.5.36", "3.6.17");

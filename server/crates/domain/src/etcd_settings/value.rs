@@ -32,10 +32,10 @@ impl Value {
     pub fn hint(self, version: Version) -> String {
         match self {
             Self::Bool => "use true or false".into(),
-            Self::Number(least, most) => format!("use a whole number from {least} to {most}"),
+            Self::Number(min, max) => format!("use a whole number from {min} to {max}"),
             Self::Duration => "use a duration such as 500ms, 10s or 1h30m".into(),
             Self::Retention => "use a whole number, or a duration such as 30m".into(),
-            Self::Choice(words) => format!("use one of {}", words.join(", ")),
+            Self::Choice(choices) => format!("use one of {}", choices.join(", ")),
             Self::Gates => {
                 let gates: Vec<&str> = feature_gates(version).collect();
                 format!("use Name=true or Name=false, separated by commas. Names: {}", gates.join(", "))
@@ -58,10 +58,10 @@ impl Value {
         let is_gate = |(name, on): (&str, &str)| is_bool(on) && feature_gates(version).any(|gate| gate == name);
         let valid = match self {
             Self::Bool => is_bool(value),
-            Self::Number(least, most) => number.is_some_and(|number| (least..=most).contains(&number)),
+            Self::Number(min, max) => number.is_some_and(|number| (min..=max).contains(&number)),
             Self::Duration => nanoseconds(value).is_some(),
             Self::Retention => number.is_some() || nanoseconds(value).is_some(),
-            Self::Choice(words) => words.contains(&value),
+            Self::Choice(choices) => choices.contains(&value),
             Self::Gates => value.split(',').all(|item| item.split_once('=').is_some_and(is_gate)),
             Self::Text => value.trim() == value && !value.contains(char::is_control),
             Self::Managed(_) => false,
@@ -76,7 +76,7 @@ pub fn is_true(value: &str) -> bool {
 }
 
 /// The entries of a `feature-gates` value.
-pub(super) fn gates(value: &str) -> BTreeMap<String, bool> {
+pub(super) fn parse_gates(value: &str) -> BTreeMap<String, bool> {
     let entries = value.split(',').filter_map(|item| item.split_once('='));
     entries.map(|(name, on)| (name.trim().to_owned(), is_true(on.trim()))).collect()
 }

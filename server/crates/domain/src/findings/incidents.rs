@@ -88,7 +88,7 @@ impl Incidents {
                 return incident.alert.is_some();
             }
             match status {
-                Some(status) => changes.extend(incident.present(status, labels, now)),
+                Some(status) => changes.extend(incident.observe(status, labels, now)),
                 None if incident.is_over(now) => {
                     let Some(alert) = &incident.alert else { return false };
                     changes.push(Alert { resolved_at: Some(now), ..alert.clone() });
@@ -111,7 +111,7 @@ impl Incidents {
 }
 
 impl Incident {
-    fn present(&mut self, status: &FindingStatus, labels: &[String], now: Timestamp) -> Option<Alert> {
+    fn observe(&mut self, status: &FindingStatus, labels: &[String], now: Timestamp) -> Option<Alert> {
         let finding = &status.finding;
         self.absent_since = None;
         let lasted = now.since(*self.since.get_or_insert(now));

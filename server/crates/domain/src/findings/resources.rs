@@ -1,19 +1,19 @@
 //! Rules for database size, latency and elections. Each gives one finding per cluster and names the worst member.
 
-use super::{Finding, FindingCode as Code, Observed, Severity, rules::name};
+use super::{ClusterObservation, Finding, FindingCode as Code, Severity, rules::member_name};
 use crate::{
     cluster::{MemberStatus, MemberView},
-    history::RecentMember,
+    history::RecentMemberMetrics,
     operation::OperationKind,
+    plural::{format_bytes, pluralize},
     space::fragmentation,
-    words::{bytes, counted},
 };
 
 /// A defragmentation that frees less is not worth its pause.
-const LEAST_RECLAIMABLE: u64 = 100 << 20;
+const MIN_RECLAIMABLE_BYTES: u64 = 100 << 20;
 const HOUR_SECONDS: u64 = 3600;
 
-pub(super) fn findings(observed: &Observed<'_>) -> impl Iterator<Item = Finding> + use<> {
+pub(super) fn findings(observed: &ClusterObservation<'_>) -> impl Iterator<Item = Finding> + use<> {
     let limits = observed.thresholds;
     let rules = [
         quota(observed),
@@ -27,76 +27,82 @@ pub(super) fn findings(observed: &Observed<'_>) -> impl Iterator<Item = Finding>
 }
 
 /// The members that respond, with their status and metrics.
-fn members<'a>(observed: &Observed<'a>) -> Vec<(&'a MemberView, &'a MemberStatus, Option<&'a RecentMember>)> {
-    let Observed { view, recent, .. } = *observed;
-    let responding = view.members.iter().filter(|member| !member.silent());
+fn members<'a>(
+    observed: &ClusterObservation<'a>,
+) -> Vec<(&'a MemberView, &'a MemberStatus, Option<&'a RecentMemberMetrics>)> {
+    let ClusterObservation { view, recent, .. } = *observed;
+    let responding = view.members.iter().filter(|member| !member.poll_failed());
     let sample = |id| recent.members.iter().find(|sample| sample.id == id);
     responding.filter_map(|member| Some((member, member.status.as_ref()?, sample(member.id)))).collect()
 }
 
-fn quota(observed: &Observed<'_>) -> Option<Finding> {
+fn quota(observed: &ClusterObservation<'_>) -> Option<Finding> {
     let limits = observed.thresholds;
-    let judged = members(observed).into_iter().filter_map(|(member, status, recent)| {
+    let candidates = members(observed).into_iter().filter_map(|(member, status, recent)| {
         let quota = recent.and_then(|recent| recent.quota).or(observed.view.quota.map(|quota| quota.0))?;
         let size = status.db_size.0;
         let percent = size.saturating_mul(100).checked_div(quota)?;
         let growth = recent.and_then(|recent| recent.growth);
         let seconds_left = growth.map(|growth| (quota.saturating_sub(size) as f64 / growth) as u64);
-        let soon = seconds_left.is_some_and(|left| left < u64::from(limits.quota_full_hours) * HOUR_SECONDS);
+        let full_soon = seconds_left.is_some_and(|seconds| seconds < u64::from(limits.quota_full_hours) * HOUR_SECONDS);
         let severity = if percent >= u64::from(limits.quota_critical_percent) {
             Severity::Critical
-        } else if soon || percent >= u64::from(limits.quota_warning_percent) {
+        } else if full_soon || percent >= u64::from(limits.quota_warning_percent) {
             Severity::Warning
         } else {
             return None;
         };
-        let mut evidence = format!("The database on {} uses {percent}% of its {} quota.", name(member), bytes(quota));
-        if let Some(left) = seconds_left {
-            evidence += &format!(" At its current growth, it is full in about {}.", time_left(left));
+        let mut evidence =
+            format!("The database on {} uses {percent}% of its {} quota.", member_name(member), format_bytes(quota));
+        if let Some(seconds) = seconds_left {
+            evidence += &format!(" At its current growth, it is full in about {}.", time_left(seconds));
         }
         Some((percent, Finding::new(Code::QuotaUsage, severity, evidence).fixed_by(OperationKind::ReclaimSpace)))
     });
-    judged.max_by_key(|(percent, _)| *percent).map(|(_, finding)| finding)
+    candidates.max_by_key(|(percent, _)| *percent).map(|(_, finding)| finding)
 }
 
 fn time_left(seconds: u64) -> String {
     match seconds / HOUR_SECONDS {
-        0 | 1 => counted(seconds.div_ceil(60), "minute"),
-        hours @ 2..48 => counted(hours, "hour"),
-        hours => counted(hours / 24, "day"),
+        0 | 1 => pluralize(seconds.div_ceil(60), "minute"),
+        hours @ 2..48 => pluralize(hours, "hour"),
+        hours => pluralize(hours / 24, "day"),
     }
 }
 
-fn fragmented(observed: &Observed<'_>) -> Option<Finding> {
+fn fragmented(observed: &ClusterObservation<'_>) -> Option<Finding> {
     let free = |status: &MemberStatus| status.db_size.0.saturating_sub(status.db_size_in_use.0);
     let (member, status, _) = members(observed).into_iter().max_by_key(|(_, status, _)| free(status))?;
     let percent = u32::from(fragmentation(status.db_size.0, status.db_size_in_use.0));
-    (free(status) >= LEAST_RECLAIMABLE && percent >= observed.thresholds.fragmentation_percent).then(|| {
-        let evidence =
-            format!("{percent}% of the {} database on {} is free pages.", bytes(status.db_size.0), name(member));
+    (free(status) >= MIN_RECLAIMABLE_BYTES && percent >= observed.thresholds.fragmentation_percent).then(|| {
+        let evidence = format!(
+            "{percent}% of the {} database on {} is free pages.",
+            format_bytes(status.db_size.0),
+            member_name(member)
+        );
         Finding::new(Code::Fragmentation, Severity::Advice, evidence).fixed_by(OperationKind::Defragment)
     })
 }
 
-fn elections(observed: &Observed<'_>) -> Option<Finding> {
+fn elections(observed: &ClusterObservation<'_>) -> Option<Finding> {
     let count = observed.recent.elections;
     (count >= observed.thresholds.elections_per_hour).then(|| {
-        let evidence = format!("{} in the last hour.", counted(count.into(), "leader election"));
+        let evidence = format!("{} in the last hour.", pluralize(count.into(), "leader election"));
         Finding::new(Code::FrequentElections, Severity::Warning, evidence)
     })
 }
 
 fn slow(
-    observed: &Observed<'_>,
+    observed: &ClusterObservation<'_>,
     code: Code,
     metric: &str,
     limit: u32,
-    micros: fn(&RecentMember) -> Option<u32>,
+    micros: fn(&RecentMemberMetrics) -> Option<u32>,
 ) -> Option<Finding> {
     let measured =
         members(observed).into_iter().filter_map(|(member, _, recent)| Some((member, micros(recent?)? / 1000)));
     let (member, millis) = measured.max_by_key(|(_, millis)| *millis).filter(|(_, millis)| *millis > limit)?;
     let severity = if code == Code::SlowFsync && millis / 2 > limit { Severity::Critical } else { Severity::Warning };
-    let evidence = format!("{metric} p99 on {} is {millis} ms; the threshold is {limit} ms.", name(member));
+    let evidence = format!("{metric} p99 on {} is {millis} ms; the threshold is {limit} ms.", member_name(member));
     Some(Finding::new(code, severity, evidence))
 }

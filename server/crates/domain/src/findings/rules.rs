@@ -5,10 +5,10 @@ use super::{Finding, FindingCode as Code, Inspection, Severity, Thresholds, reso
 use crate::{
     Timestamp,
     cluster::{CORRUPT, ClusterView, HealthReason, MemberRole, MemberView, NOSPACE, alarms},
-    history::Recent,
+    history::RecentMetrics,
     operation::{OperationKind, OperationState, OperationSummary},
+    plural::pluralize,
     snapshots::BackupHealth,
-    words::counted,
 };
 
 /// An operation that waits this long for a confirmation was probably forgotten.
@@ -16,11 +16,11 @@ const FORGOTTEN_MILLIS: u64 = 15 * 60_000;
 
 /// Everything that is known about a cluster.
 #[derive(Clone, Copy)]
-pub struct Observed<'a> {
+pub struct ClusterObservation<'a> {
     /// The live status.
     pub view: &'a ClusterView,
     /// The members' latest metrics.
-    pub recent: &'a Recent,
+    pub recent: &'a RecentMetrics,
     /// The backup status; none before it was read.
     pub backups: Option<&'a BackupHealth>,
     /// The slower checks; none before the first.
@@ -43,14 +43,14 @@ pub struct Evaluation {
 }
 
 /// The findings of one cluster.
-pub fn evaluate(observed: &Observed<'_>) -> Evaluation {
-    let Observed { view, operation, now, .. } = *observed;
+pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
+    let ClusterObservation { view, operation, now, .. } = *observed;
     let outage = outage(view);
     let mut undecided = Vec::new();
-    if outage.is_some() || !view.known() {
+    if outage.is_some() || !view.is_polled() {
         // One incident gives one alert. Unreachable members also report nothing that could resolve an older alert.
         let independent = [Code::NoQuorum, Code::Unreachable, Code::Unfenced];
-        undecided.extend(Code::ALL.iter().copied().filter(|code| !view.known() || !independent.contains(code)));
+        undecided.extend(Code::ALL.iter().copied().filter(|code| !view.is_polled() || !independent.contains(code)));
     }
     if observed.backups.is_none() {
         undecided.extend([Code::BackupFailed, Code::BackupOverdue, Code::DrillFailed, Code::DrillOverdue]);
@@ -70,8 +70,8 @@ pub fn evaluate(observed: &Observed<'_>) -> Evaluation {
     findings.extend(resources::findings(observed));
     findings.extend(upkeep::findings(observed));
 
-    let mut hidden = operation.map(|operation| expected(operation, view)).unwrap_or_default();
-    if view.known() && hidden.contains(&Code::NoQuorum) {
+    let mut hidden = operation.map(|operation| expected_findings(operation, view)).unwrap_or_default();
+    if view.is_polled() && hidden.contains(&Code::NoQuorum) {
         // No alert reports the planned outage, so a forgotten confirmation must have its own.
         undecided.retain(|code| *code != Code::OperationPaused);
     }
@@ -84,7 +84,7 @@ pub fn evaluate(observed: &Observed<'_>) -> Evaluation {
 }
 
 /// The findings that an operation can cause while it proceeds as planned.
-fn expected(operation: &OperationSummary, view: &ClusterView) -> Vec<Code> {
+fn expected_findings(operation: &OperationSummary, view: &ClusterView) -> Vec<Code> {
     use OperationKind as K;
     let Some(kind) = K::parse(&operation.kind) else { return Vec::new() };
     if operation.state == OperationState::Stuck || kind.traits().changes_keys {
@@ -106,20 +106,20 @@ fn outage(view: &ClusterView) -> Option<Finding> {
         _ => return None,
     };
     let mut evidence = format!("{summary}: {}.", view.reachable_text());
-    let silent: Vec<String> = view.members.iter().filter(|member| member.silent()).map(name).collect();
+    let unreachable: Vec<String> = view.members.iter().filter(|member| member.poll_failed()).map(member_name).collect();
     if let Some(error) = view.members.iter().find_map(MemberView::connection_error) {
-        evidence += &format!(" No response from {} ({error}).", silent.join(", "));
+        evidence += &format!(" No response from {} ({error}).", unreachable.join(", "));
     }
     Some(Finding::new(code, Severity::Critical, evidence).fixed_by(OperationKind::RescueCluster))
 }
 
 /// A member's name, or its ID if it has never started.
-pub(super) fn name(member: &MemberView) -> String {
+pub(super) fn member_name(member: &MemberView) -> String {
     if member.name.is_empty() { member.id.to_string() } else { member.name.clone() }
 }
 
 fn member_down(view: &ClusterView, member: &MemberView) -> Option<Finding> {
-    let isolated = || view.leader.is_some() && member.status.is_some() && !member.healthy();
+    let isolated = || view.leader.is_some() && member.status.is_some() && !member.is_healthy();
     let cause = match member.connection_error() {
         Some(error) => format!("The member is unreachable ({error})."),
         None if isolated() => "The member responds but has no leader. Check its peer network.".to_owned(),
@@ -128,7 +128,7 @@ fn member_down(view: &ClusterView, member: &MemberView) -> Option<Finding> {
     let effect = match (member.role, view.tolerance.can_lose()) {
         (MemberRole::Learner, _) => "A learner does not affect quorum.".to_owned(),
         (MemberRole::Voter, 0) => "One more failure stops writes.".to_owned(),
-        (MemberRole::Voter, spare) => format!("The cluster can lose {}.", counted(spare as u64, "more member")),
+        (MemberRole::Voter, spare) => format!("The cluster can lose {}.", pluralize(spare as u64, "more member")),
     };
     // A recent unit state shows that the host is up, so a restart can be enough.
     let stopped = member.unit.as_ref().is_some_and(|unit| {
@@ -143,7 +143,7 @@ fn member_down(view: &ClusterView, member: &MemberView) -> Option<Finding> {
     };
     Some(
         Finding::new(Code::MemberDown, Severity::Warning, format!("{cause} {effect}"))
-            .about(name(member))
+            .with_subject(member_name(member))
             .fixed_by(fix),
     )
 }
@@ -151,10 +151,12 @@ fn member_down(view: &ClusterView, member: &MemberView) -> Option<Finding> {
 /// One finding for all members, because each of them can raise the same alarm.
 fn alarm(view: &ClusterView, alarm: &str) -> Option<Finding> {
     // The last status of an unreachable member can contain an alarm that was disarmed since.
-    let statuses = view.members.iter().filter(|member| !member.silent()).filter_map(|member| member.status.as_ref());
+    let statuses =
+        view.members.iter().filter(|member| !member.poll_failed()).filter_map(|member| member.status.as_ref());
     let raised = statuses.flat_map(|status| alarms(&status.errors)).filter(|raised| raised.name == alarm);
-    let raiser = |id| view.members.iter().find(|member| member.id == id).map_or_else(|| format!("member {id}"), name);
-    let mut members: Vec<String> = raised.map(|raised| raiser(raised.member)).collect();
+    let name_of =
+        |id| view.members.iter().find(|member| member.id == id).map_or_else(|| format!("member {id}"), member_name);
+    let mut members: Vec<String> = raised.map(|raised| name_of(raised.member)).collect();
     if members.is_empty() {
         return None;
     }
@@ -173,7 +175,7 @@ fn unfenced(host: &str) -> Finding {
         "A quorum recovery excluded {host}. Until the console can reach the host and disable etcd, the old member will \
          serve stale data if it starts."
     );
-    Finding::new(Code::Unfenced, Severity::Critical, evidence).about(host).fixed_by(OperationKind::FinishRemoval)
+    Finding::new(Code::Unfenced, Severity::Critical, evidence).with_subject(host).fixed_by(OperationKind::FinishRemoval)
 }
 
 /// A finding for an operation that needs a user's decision. Its subject is the operation's ID.
@@ -188,5 +190,5 @@ pub fn paused_operation(operation: &OperationSummary, now: Timestamp) -> Option<
         }
         _ => return None,
     };
-    Some(Finding::new(Code::OperationPaused, severity, evidence).about(id.as_str()))
+    Some(Finding::new(Code::OperationPaused, severity, evidence).with_subject(id.as_str()))
 }

@@ -96,10 +96,10 @@ impl FindingSettings {
 
     /// The differences from the defaults, for the audit log.
     pub fn summary(&self) -> String {
-        let (mut own, mut defaults) = (self.thresholds, Thresholds::default());
+        let (mut current, mut defaults) = (self.thresholds, Thresholds::default());
         let mut parts = Vec::new();
         for field in Thresholds::FIELDS {
-            let value = *(field.value)(&mut own);
+            let value = *(field.value)(&mut current);
             if value != *(field.value)(&mut defaults) {
                 parts.push(format!("{}={value}", field.name));
             }

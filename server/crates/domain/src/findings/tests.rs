@@ -5,12 +5,12 @@ use crate::{
     MemberId,
     cluster::{ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberStatus, MemberView, Reachability},
     fixtures,
-    history::{Recent, RecentMember},
+    history::{RecentMemberMetrics, RecentMetrics},
+    json_u64::JsonU64,
     operation::{OperationState, OperationSummary},
     pki::CertificateUse,
     quorum::Tolerance,
     snapshots::BackupHealth,
-    wide::Wide,
 };
 
 const GIB: u64 = 1 << 30;
@@ -19,7 +19,7 @@ const DAY: i64 = 86_400_000;
 /// A healthy three-member cluster and its alerts.
 struct Cluster {
     view: ClusterView,
-    recent: Recent,
+    recent: RecentMetrics,
     backups: BackupHealth,
     inspection: Option<Inspection>,
     operation: Option<OperationSummary>,
@@ -33,7 +33,7 @@ impl Cluster {
     fn new() -> Self {
         let mut cluster = Self {
             view: fixtures::cluster_view(),
-            recent: Recent::default(),
+            recent: RecentMetrics::default(),
             backups: BackupHealth { scheduled: true, ..BackupHealth::default() },
             inspection: Some(Inspection::default()),
             operation: None,
@@ -42,12 +42,12 @@ impl Cluster {
             incidents: Incidents::default(),
             now: Timestamp(0),
         };
-        cluster.set_up(3);
+        cluster.set_responding(3);
         cluster
     }
 
     /// Only the first `up` members respond.
-    fn set_up(&mut self, up: u64) {
+    fn set_responding(&mut self, up: u64) {
         let leader = (up >= 2).then_some(MemberId(1));
         let member = |n: u64| MemberView {
             id: MemberId(n),
@@ -65,8 +65,8 @@ impl Cluster {
             last_seen: Some(Timestamp(0)),
             unit: None,
         };
-        let tolerance = Tolerance::of(3, if up >= 2 { up as usize } else { 0 });
-        let (members, quota) = ((1..=3).map(member).collect(), Some(Wide(100 * GIB)));
+        let tolerance = Tolerance::new(3, if up >= 2 { up as usize } else { 0 });
+        let (members, quota) = ((1..=3).map(member).collect(), Some(JsonU64(100 * GIB)));
         self.view = ClusterView { members, leader, tolerance, quota, ..fixtures::cluster_view() };
     }
 
@@ -76,15 +76,15 @@ impl Cluster {
 
     fn set_size(&mut self, size: u64, in_use: u64) {
         let status = self.status();
-        (status.db_size, status.db_size_in_use) = (Wide(size * GIB), Wide(in_use * GIB));
+        (status.db_size, status.db_size_in_use) = (JsonU64(size * GIB), JsonU64(in_use * GIB));
     }
 
-    fn run(&mut self, kind: &str, state: OperationState) {
+    fn set_operation(&mut self, kind: &str, state: OperationState) {
         self.operation = Some(OperationSummary { kind: kind.into(), state, ..fixtures::operation() });
     }
 
     fn evaluate(&self) -> Evaluation {
-        evaluate(&Observed {
+        evaluate(&ClusterObservation {
             view: &self.view,
             recent: &self.recent,
             backups: Some(&self.backups),
@@ -130,12 +130,12 @@ impl Cluster {
     fn restart_console(&mut self) {
         let stored = std::mem::take(&mut self.incidents);
         stored.firing().for_each(|alert| self.incidents.record(alert.clone()));
-        (self.recent, self.inspection) = (Recent::default(), None);
+        (self.recent, self.inspection) = (RecentMetrics::default(), None);
     }
 }
 
-fn sample() -> RecentMember {
-    RecentMember {
+fn sample() -> RecentMemberMetrics {
+    RecentMemberMetrics {
         id: MemberId(2),
         fsync_micros: None,
         commit_micros: None,
@@ -158,7 +158,7 @@ fn an_outage_that_changes_form_gives_one_alert_and_one_resolution() {
     assert_eq!(cluster.evaluate(), Evaluation::default());
     let mut sent = Vec::new();
     for (up, seconds) in [(2, 4), (1, 60), (0, 60), (1, 10), (2, 10), (3, 600)] {
-        cluster.set_up(up);
+        cluster.set_responding(up);
         cluster.backups.problem = if up == 0 { "no leader".into() } else { String::new() };
         sent.extend(cluster.wait(seconds));
     }
@@ -170,7 +170,7 @@ fn an_election_gives_no_alert_but_a_crash_loop_does() {
     let mut cluster = Cluster::new();
     let mut sent = Vec::new();
     for (up, seconds) in [(1, 3), (3, 60)].into_iter().chain([(2, 6), (3, 2)].repeat(10)) {
-        cluster.set_up(up);
+        cluster.set_responding(up);
         sent.extend(cluster.wait(seconds));
     }
     assert_eq!(sent, ["+member_down"]);
@@ -179,25 +179,25 @@ fn an_election_gives_no_alert_but_a_crash_loop_does() {
 #[test]
 fn an_operation_hides_its_restarts_but_not_an_unplanned_outage() {
     let mut cluster = Cluster::new();
-    cluster.run("rolling_restart", OperationState::Running);
-    cluster.set_up(2);
+    cluster.set_operation("rolling_restart", OperationState::Running);
+    cluster.set_responding(2);
     assert!(cluster.wait(600).is_empty());
-    cluster.run("rolling_restart", OperationState::Stuck);
+    cluster.set_operation("rolling_restart", OperationState::Stuck);
     assert_eq!(cluster.wait(60), ["+member_down", "+operation_paused"]);
 
     let mut cluster = Cluster::new();
-    cluster.set_up(1);
-    cluster.run("restore_in_place", OperationState::Running);
+    cluster.set_responding(1);
+    cluster.set_operation("restore_in_place", OperationState::Running);
     assert!(cluster.wait(600).is_empty());
-    cluster.run("rolling_restart", OperationState::Running);
+    cluster.set_operation("rolling_restart", OperationState::Running);
     assert_eq!(cluster.wait(10), ["+no_quorum"]);
 }
 
 #[test]
-fn a_forgotten_confirmation_alerts_while_the_cluster_is_closed() {
+fn forgotten_confirmation_alerts_during_a_planned_outage() {
     let mut cluster = Cluster::new();
-    cluster.set_up(0);
-    cluster.run("restore_in_place", OperationState::Waiting);
+    cluster.set_responding(0);
+    cluster.set_operation("restore_in_place", OperationState::Waiting);
     assert!(cluster.wait(890).is_empty());
     assert_eq!(cluster.wait(60), ["+operation_paused"]);
 }
@@ -206,13 +206,13 @@ fn a_forgotten_confirmation_alerts_while_the_cluster_is_closed() {
 fn a_maintenance_window_delays_alerts_but_not_resolutions() {
     let mut cluster = Cluster::new();
     cluster.silenced = true;
-    cluster.set_up(1);
+    cluster.set_responding(1);
     assert!(cluster.wait(600).is_empty());
     cluster.silenced = false;
     assert_eq!(cluster.wait(10), ["+no_quorum"]);
     cluster.silenced = true;
     assert!(cluster.wait(600).is_empty());
-    cluster.set_up(3);
+    cluster.set_responding(3);
     assert_eq!(cluster.wait(10), ["-no_quorum"]);
 }
 
@@ -221,7 +221,7 @@ fn missing_data_after_a_restart_resolves_nothing() {
     let mut cluster = Cluster::new();
     let disks = vec![Disk { member: "m1".into(), size: 100 * GIB, free: GIB }];
     cluster.inspection = Some(Inspection { disks, ..Inspection::default() });
-    cluster.recent.members = vec![RecentMember { growth: Some(GIB as f64 / 60.0), ..sample() }];
+    cluster.recent.members = vec![RecentMemberMetrics { growth: Some(GIB as f64 / 60.0), ..sample() }];
     assert_eq!(cluster.wait(60), ["+quota_usage", "+low_disk"]);
     cluster.restart_console();
     assert!(cluster.wait(800).is_empty());
@@ -229,10 +229,10 @@ fn missing_data_after_a_restart_resolves_nothing() {
 }
 
 #[test]
-fn quota_use_escalates_once_and_gives_way_to_the_alarm() {
+fn quota_alert_escalates_once_and_is_replaced_by_nospace() {
     let mut cluster = Cluster::new();
     cluster.set_size(76, 76);
-    cluster.recent.members = vec![RecentMember { growth: Some(GIB as f64 / 3600.0), ..sample() }];
+    cluster.recent.members = vec![RecentMemberMetrics { growth: Some(GIB as f64 / 3600.0), ..sample() }];
     let evidence =
         "The database on m2 uses 76% of its 100 GiB quota. At its current growth, it is full in about 24 hours.";
     assert_eq!(cluster.only_finding().evidence, evidence);
@@ -257,27 +257,27 @@ fn each_remaining_rule_reports_its_condition() {
         let finding = cluster.only_finding();
         assert_eq!((finding.code, finding.severity), (code, severity), "{finding:?}");
     };
-    check(Code::Unreachable, Critical, |c| c.set_up(0));
+    check(Code::Unreachable, Critical, |c| c.set_responding(0));
     check(Code::MemberDown, Warning, |c| c.status().leader = None);
     check(Code::Corrupt, Critical, |c| c.status().errors = vec!["memberID:0 alarm:CORRUPT".into()]);
     check(Code::Unfenced, Critical, |c| c.view.unfenced = vec!["db3".into()]);
     check(Code::Fragmentation, Advice, |c| c.set_size(10, 4));
     check(Code::FrequentElections, Warning, |c| c.recent.elections = 4);
     check(Code::SlowFsync, Critical, |c| {
-        c.recent.members.push(RecentMember { fsync_micros: Some(1_100_000), ..sample() })
+        c.recent.members.push(RecentMemberMetrics { fsync_micros: Some(1_100_000), ..sample() })
     });
     check(Code::SlowCommit, Warning, |c| {
-        c.recent.members.push(RecentMember { commit_micros: Some(300_000), ..sample() })
+        c.recent.members.push(RecentMemberMetrics { commit_micros: Some(300_000), ..sample() })
     });
     check(Code::SlowPeers, Warning, |c| {
-        c.recent.members.push(RecentMember { peer_rtt_micros: Some(200_000), ..sample() })
+        c.recent.members.push(RecentMemberMetrics { peer_rtt_micros: Some(200_000), ..sample() })
     });
     check(Code::BackupFailed, Warning, |c| c.backups.problem = "disk full".into());
     check(Code::BackupOverdue, Critical, |c| c.backups.overdue_since = Some(Timestamp(0)));
     check(Code::DrillFailed, Warning, |c| c.backups.drill_problem = "keys are missing".into());
     check(Code::DrillOverdue, Warning, |c| c.backups.drill_overdue_since = Some(Timestamp(0)));
     check(Code::NoBackup, Advice, |c| c.backups.scheduled = false);
-    check(Code::OperationPaused, Advice, |c| c.run("restore_in_place", OperationState::Waiting));
+    check(Code::OperationPaused, Advice, |c| c.set_operation("restore_in_place", OperationState::Waiting));
     check(Code::VersionIssues, Advice, |c| c.status().version = "3.5.16".into());
     check(Code::VersionIssues, Warning, |c| c.status().version = "3.5.2".into());
     check(Code::Drift, Advice, |c| {
@@ -298,23 +298,23 @@ fn each_remaining_rule_reports_its_condition() {
 }
 
 #[test]
-fn the_certificate_that_ends_first_is_named() {
+fn names_the_certificate_that_expires_first() {
     let ending = |label: &str, usage, day: i64| (label.to_owned(), usage, Timestamp(day * DAY));
     let certificates = vec![ending("m1 peer port", CertificateUse::Peer, 50), ending("CA", CertificateUse::Ca, 40)];
     let inspection = Inspection { certificates, ..Inspection::default() };
-    let on = |day: i64| expiring_certificates(&inspection, 30, Timestamp(day * DAY));
-    assert_eq!(on(9), None);
+    let finding_on_day = |day: i64| expiring_certificates(&inspection, 30, Timestamp(day * DAY));
+    assert_eq!(finding_on_day(9), None);
     assert_eq!(
-        on(10).map(|finding| (finding.severity, finding.fix)),
+        finding_on_day(10).map(|finding| (finding.severity, finding.fix)),
         Some((Severity::Warning, Some("rotate_ca".into())))
     );
-    let expired = on(41).expect("a finding");
+    let expired = finding_on_day(41).expect("a finding");
     assert_eq!(expired.evidence, "A certificate expired on 1970-02-10: CA. Also due: 1 other certificate.");
     assert_eq!(expired.severity, Severity::Critical);
 }
 
 #[test]
-fn settings_change_thresholds_and_dismiss_only_standing_conditions() {
+fn settings_change_thresholds_and_dismiss_only_dismissible_codes() {
     let mut cluster = Cluster::new();
     cluster.recent.elections = 4;
     cluster.status().version = "3.5.2".into();

@@ -1,22 +1,22 @@
 //! Rules for backups, certificates, disks, configuration and versions.
 
-use super::{Finding, FindingCode as Code, Observed, Severity};
+use super::{ClusterObservation, Finding, FindingCode as Code, Severity};
 use crate::{
     Timestamp,
     cluster::{ClusterRecord, ClusterView, capability},
     operation::OperationKind,
     pki::{CertificateStatus, CertificateUse, ClusterPki},
+    plural::{format_bytes, pluralize},
     snapshots::BackupHealth,
     version::{self, Version},
-    words::{bytes, counted},
 };
 
 const DAY_MILLIS: i64 = 86_400_000;
 const CERTIFICATE_CRITICAL_DAYS: i64 = 7;
 /// A large disk is not low while it has this much free space and room for two more copies of the database.
-const AMPLE_DISK: u64 = 20 << 30;
+const AMPLE_FREE_BYTES: u64 = 20 << 30;
 /// etcd preallocates WAL segments of 64 MB.
-const CRITICAL_DISK: u64 = 256 << 20;
+const CRITICAL_FREE_BYTES: u64 = 256 << 20;
 
 /// The file system that holds a member's data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl CertificateStatus {
     }
 }
 
-pub(super) fn findings(observed: &Observed<'_>) -> Vec<Finding> {
+pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     let mut findings = observed.backups.map(backups).unwrap_or_default();
     if let Some(inspection) = observed.inspection {
         findings.extend(low_disk(observed, &inspection.disks));
@@ -124,16 +124,16 @@ fn backups(health: &BackupHealth) -> Vec<Finding> {
     findings
 }
 
-fn low_disk(observed: &Observed<'_>, disks: &[Disk]) -> Option<Finding> {
+fn low_disk(observed: &ClusterObservation<'_>, disks: &[Disk]) -> Option<Finding> {
     let sizes = observed.view.members.iter().filter_map(|member| member.status.as_ref());
     let database = sizes.map(|status| status.db_size.0).max().unwrap_or(0);
     let low = |disk: &&Disk| {
         disk.free < disk.size / 100 * u64::from(observed.thresholds.disk_free_percent)
-            && disk.free < AMPLE_DISK.max(database.saturating_mul(2))
+            && disk.free < AMPLE_FREE_BYTES.max(database.saturating_mul(2))
     };
     let Disk { member, size, free } = disks.iter().filter(low).min_by_key(|disk| disk.free)?;
-    let severity = if *free < CRITICAL_DISK { Severity::Critical } else { Severity::Warning };
-    let evidence = format!("The data disk of {member} has {} of {} free.", bytes(*free), bytes(*size));
+    let severity = if *free < CRITICAL_FREE_BYTES { Severity::Critical } else { Severity::Warning };
+    let evidence = format!("The data disk of {member} has {} of {} free.", format_bytes(*free), format_bytes(*size));
     Some(Finding::new(Code::LowDisk, severity, evidence))
 }
 
@@ -145,7 +145,7 @@ pub fn expiring_certificates(inspection: &Inspection, days: u32, now: Timestamp)
     let verb = if *end < now { "expired" } else { "expires" };
     let mut evidence = format!("A certificate {verb} on {}: {label}.", &end.to_utc_text()[..10]);
     if let others @ 1.. = due().count() - 1 {
-        evidence += &format!(" Also due: {}.", counted(others as u64, "other certificate"));
+        evidence += &format!(" Also due: {}.", pluralize(others as u64, "other certificate"));
     }
     let severity = if *end <= within(CERTIFICATE_CRITICAL_DAYS) { Severity::Critical } else { Severity::Warning };
     let finding = Finding::new(Code::CertificateExpiry, severity, evidence);
@@ -171,10 +171,12 @@ fn drift(inspection: &Inspection) -> Option<Finding> {
 
 fn version_issues(view: &ClusterView) -> Option<Finding> {
     let running = view.members.iter().filter_map(|member| member.status.as_ref()?.version.parse::<Version>().ok());
-    let serious = running.flat_map(|running| running.marks().into_iter().map(move |mark| (running, mark)));
-    let (running, worst) =
-        serious.filter(|(_, mark)| mark.severity > version::Severity::Note).max_by_key(|(_, mark)| mark.severity)?;
-    let severity = if worst.severity == version::Severity::DataLoss { Severity::Warning } else { Severity::Advice };
+    let issues = running.flat_map(|running| running.known_issues().into_iter().map(move |issue| (running, issue)));
+    let (running, worst) = issues
+        .filter(|(_, issue)| issue.severity > version::IssueSeverity::Note)
+        .max_by_key(|(_, issue)| issue.severity)?;
+    let severity =
+        if worst.severity == version::IssueSeverity::DataLoss { Severity::Warning } else { Severity::Advice };
     let evidence = format!("etcd {running}: {}.", worst.text);
     Some(Finding::new(Code::VersionIssues, severity, evidence).fixed_by(OperationKind::UpgradeCluster))
 }

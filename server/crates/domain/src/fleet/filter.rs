@@ -5,9 +5,9 @@ use crate::{cluster::ClusterView, problem::FieldError, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// The most characters of a filter.
-const QUERY_MAX: usize = 200;
+const MAX_QUERY_CHARS: usize = 200;
 /// The most characters of a saved filter's name.
-const NAME_MAX: usize = 60;
+const MAX_NAME_CHARS: usize = 60;
 
 /// A user's saved filter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,78 +21,78 @@ pub struct SavedFilter {
 
 impl SavedFilter {
     /// The most that one user keeps.
-    pub const MOST: usize = 50;
+    pub const MAX_PER_USER: usize = 50;
 
     /// It as it is kept.
     ///
     /// # Errors
     /// What is wrong at `name` or `query`.
-    pub fn tidy(self) -> Result<Self, Vec<FieldError>> {
-        let (name, query) = (self.name.trim().to_owned(), words(&self.query).collect::<Vec<_>>().join(" "));
-        let line = |text: &str, most: usize| {
-            !text.is_empty() && text.chars().count() <= most && !text.chars().any(char::is_control)
+    pub fn normalize(self) -> Result<Self, Vec<FieldError>> {
+        let (name, query) = (self.name.trim().to_owned(), split_terms(&self.query).collect::<Vec<_>>().join(" "));
+        let is_valid_line = |text: &str, max_chars: usize| {
+            !text.is_empty() && text.chars().count() <= max_chars && !text.chars().any(char::is_control)
         };
-        let mut wrong = Vec::new();
-        let mut say = |field: &str, message: String| wrong.push(FieldError { field: field.into(), message });
-        if !line(&name, NAME_MAX) {
-            say("name", format!("The name must have 1 to {NAME_MAX} characters"));
+        let mut errors = Vec::new();
+        let mut reject = |field: &str, message: String| errors.push(FieldError { field: field.into(), message });
+        if !is_valid_line(&name, MAX_NAME_CHARS) {
+            reject("name", format!("The name must have 1 to {MAX_NAME_CHARS} characters"));
         }
-        if !line(&query, QUERY_MAX) {
-            say("query", format!("The filter must have 1 to {QUERY_MAX} characters"));
+        if !is_valid_line(&query, MAX_QUERY_CHARS) {
+            reject("query", format!("The filter must have 1 to {MAX_QUERY_CHARS} characters"));
         }
-        if wrong.is_empty() { Ok(Self { name, query }) } else { Err(wrong) }
+        if errors.is_empty() { Ok(Self { name, query }) } else { Err(errors) }
     }
 }
 
 /// The words of a filter.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Filter {
-    words: Vec<(bool, String)>,
+    terms: Vec<(bool, String)>,
 }
 
 impl Filter {
     /// Reads `text`: words apart by blanks. A word is looked for anywhere in the text of a thing, one with `=` among its labels
     /// (`env=` means any value), and one with `-` before it must not be found.
     pub fn parse(text: &str) -> Self {
-        let word = |word: &str| match word.strip_prefix('-').filter(|rest| !rest.is_empty()) {
+        let term = |term: &str| match term.strip_prefix('-').filter(|rest| !rest.is_empty()) {
             Some(rest) => (false, rest.to_lowercase()),
-            None => (true, word.to_lowercase()),
+            None => (true, term.to_lowercase()),
         };
-        Self { words: words(text).map(word).collect() }
+        Self { terms: split_terms(text).map(term).collect() }
     }
 
     /// Whether it lets everything through.
     pub fn is_empty(&self) -> bool {
-        self.words.is_empty()
+        self.terms.is_empty()
     }
 
     /// Whether something passes that has these labels, and of which `text` says the rest in small letters: [`searched`] for a cluster.
     pub fn matches(&self, labels: &[String], text: &str) -> bool {
-        self.words.iter().all(|(wanted, word)| {
-            let found = match word.split_once('=') {
-                Some((_, "")) => labels.iter().any(|label| label.to_lowercase().starts_with(word.as_str())),
-                Some(_) => labels.iter().any(|label| label.to_lowercase() == *word),
-                None => text.contains(word.as_str()),
+        self.terms.iter().all(|(must_match, term)| {
+            let is_match = match term.split_once('=') {
+                Some((_, "")) => labels.iter().any(|label| label.to_lowercase().starts_with(term.as_str())),
+                Some(_) => labels.iter().any(|label| label.to_lowercase() == *term),
+                None => text.contains(term.as_str()),
             };
-            found == *wanted
+            is_match == *must_match
         })
     }
 }
 
-fn words(text: &str) -> impl Iterator<Item = &str> {
+fn split_terms(text: &str) -> impl Iterator<Item = &str> {
     text.split_whitespace()
 }
 
 /// What a filter looks at, in small letters: name, health, labels, versions, members and where they are. `hosts` says the names of
 /// hosts.
-pub fn searched(view: &ClusterView, now: Timestamp, hosts: &[(crate::ids::HostId, String)]) -> String {
+pub fn search_text(view: &ClusterView, now: Timestamp, hosts: &[(crate::ids::HostId, String)]) -> String {
     let mut text = format!("{} {}", view.name, view.health().text);
-    let mut add = |more: &str| {
+    let mut add = |term: &str| {
         text.push(' ');
-        text.push_str(more);
+        text.push_str(term);
     };
     view.notes.labels.iter().for_each(|label| add(label));
-    if view.silenced(now) {
+    if view.is_silenced(now) {
         add("maintenance");
     }
     for member in &view.members {
@@ -138,7 +138,7 @@ mod tests {
             name: "Orders".into(),
             seq: 1.into(),
             members: vec![member],
-            tolerance: Tolerance::of(1, 1),
+            tolerance: Tolerance::new(1, 1),
             notes: ClusterNotes {
                 labels: vec!["env=prod".into(), "team=db".into()],
                 maintenance: Some(maintenance),
@@ -148,37 +148,37 @@ mod tests {
         }
     }
 
-    fn finds_at(query: &str, now: i64) -> bool {
+    fn matches_at(query: &str, now: i64) -> bool {
         let (view, hosts) = (view(), [(HostId::from_random([7; 10]), "rack4a".to_owned())]);
-        Filter::parse(query).matches(&view.notes.labels, &searched(&view, Timestamp(now), &hosts))
+        Filter::parse(query).matches(&view.notes.labels, &search_text(&view, Timestamp(now), &hosts))
     }
 
-    fn finds(query: &str) -> bool {
-        finds_at(query, 15)
+    fn matches(query: &str) -> bool {
+        matches_at(query, 15)
     }
 
     #[test]
-    fn every_word_is_looked_for_in_all_that_is_known() {
+    fn filter_terms_match_any_searchable_field() {
         for query in ["", "orders", "ORD heal", "rack4", "10.0.0.7", "m1 prod", "maintenance"] {
-            assert!(finds(query), "{query}");
+            assert!(matches(query), "{query}");
         }
-        assert!(!finds("orders nowhere"));
-        assert!(!finds_at("maintenance", 20), "it is over");
+        assert!(!matches("orders nowhere"));
+        assert!(!matches_at("maintenance", 20), "it is over");
     }
 
     #[test]
-    fn a_label_is_meant_whole_and_a_minus_leaves_out() {
-        assert!(finds("env=prod") && finds("ENV=Prod team=") && finds("-env=test"));
-        assert!(!finds("env=pro") && !finds("region=") && !finds("-env=prod") && !finds("-orders"));
-        assert!(!finds("-"), "a lone minus is a word like others");
+    fn label_terms_match_exactly_and_minus_negates() {
+        assert!(matches("env=prod") && matches("ENV=Prod team=") && matches("-env=test"));
+        assert!(!matches("env=pro") && !matches("region=") && !matches("-env=prod") && !matches("-orders"));
+        assert!(!matches("-"), "a lone minus is a word like others");
     }
 
     #[test]
-    fn a_saved_filter_has_a_name_and_words() {
-        let saved = |name: &str, query: &str| SavedFilter { name: name.into(), query: query.into() }.tidy();
-        let tidy = saved(" mine ", " env=prod   team=db ").expect("tidy");
-        assert_eq!((tidy.name.as_str(), tidy.query.as_str()), ("mine", "env=prod team=db"));
-        let wrong = saved("", " ").expect_err("wrong");
-        assert_eq!(wrong.iter().map(|w| w.field.as_str()).collect::<Vec<_>>(), ["name", "query"]);
+    fn saved_filter_needs_a_name_and_a_query() {
+        let saved = |name: &str, query: &str| SavedFilter { name: name.into(), query: query.into() }.normalize();
+        let normalized = saved(" mine ", " env=prod   team=db ").expect("tidy");
+        assert_eq!((normalized.name.as_str(), normalized.query.as_str()), ("mine", "env=prod team=db"));
+        let errors = saved("", " ").expect_err("wrong");
+        assert_eq!(errors.iter().map(|w| w.field.as_str()).collect::<Vec<_>>(), ["name", "query"]);
     }
 }

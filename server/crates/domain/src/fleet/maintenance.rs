@@ -4,13 +4,13 @@
 use crate::{ids::UserId, problem::FieldError, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
-const DAY: i64 = 86_400_000;
+const DAY_MILLIS: i64 = 86_400_000;
 /// The longest one: what takes longer is no maintenance, and an end nobody waits for is forgotten.
-const LONGEST_DAYS: i64 = 30;
+const MAX_DURATION_DAYS: i64 = 30;
 /// How far ahead one may be planned.
-const AHEAD_DAYS: i64 = 90;
+const MAX_DAYS_AHEAD: i64 = 90;
 /// The most characters of a reason.
-const REASON_MAX: usize = 200;
+const MAX_REASON_CHARS: usize = 200;
 
 /// A maintenance window of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,24 +31,24 @@ pub struct Maintenance {
 
 /// Where a maintenance stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub enum MaintenancePhase {
     /// It is to come.
     Planned,
     /// It goes on.
     Active,
     /// It is over.
-    Over,
+    Ended,
 }
 
 impl Maintenance {
     /// Where it stands at a moment: it begins with `from`, and is over with `until`.
-    pub fn phase(&self, now: Timestamp) -> Phase {
+    pub fn phase(&self, now: Timestamp) -> MaintenancePhase {
         if now >= self.until {
-            Phase::Over
+            MaintenancePhase::Ended
         } else if now >= self.from {
-            Phase::Active
+            MaintenancePhase::Active
         } else {
-            Phase::Planned
+            MaintenancePhase::Planned
         }
     }
 }
@@ -71,30 +71,30 @@ impl NewMaintenance {
     ///
     /// # Errors
     /// What is wrong at `from`, `until` or `reason`.
-    pub fn set_by(self, actor: String, user: UserId, now: Timestamp) -> Result<Maintenance, Vec<FieldError>> {
+    pub fn into_window(self, actor: String, user: UserId, now: Timestamp) -> Result<Maintenance, Vec<FieldError>> {
         let from = self.from.unwrap_or(now).max(now);
         let reason = self.reason.trim().to_owned();
-        let mut wrong = Vec::new();
-        let mut say = |field: &str, message: String| wrong.push(FieldError { field: field.into(), message });
+        let mut errors = Vec::new();
+        let mut reject = |field: &str, message: String| errors.push(FieldError { field: field.into(), message });
         if self.until <= from {
-            say("until", "The end must be in the future and after the start".into());
-        } else if self.until > from.plus_millis(LONGEST_DAYS * DAY) {
-            say(
+            reject("until", "The end must be in the future and after the start".into());
+        } else if self.until > from.plus_millis(MAX_DURATION_DAYS * DAY_MILLIS) {
+            reject(
                 "until",
                 format!(
-                    "A maintenance window can last at most {LONGEST_DAYS} days; set another one if you need more time"
+                    "A maintenance window can last at most {MAX_DURATION_DAYS} days; set another one if you need more time"
                 ),
             );
         }
-        if from > now.plus_millis(AHEAD_DAYS * DAY) {
-            say("from", format!("The start can be at most {AHEAD_DAYS} days in the future"));
+        if from > now.plus_millis(MAX_DAYS_AHEAD * DAY_MILLIS) {
+            reject("from", format!("The start can be at most {MAX_DAYS_AHEAD} days in the future"));
         }
         if reason.is_empty() {
-            say("reason", "Enter a reason. It is shown to users who are blocked by the maintenance window".into());
-        } else if reason.chars().count() > REASON_MAX || reason.chars().any(char::is_control) {
-            say("reason", format!("The reason must be one line of at most {REASON_MAX} characters"));
+            reject("reason", "Enter a reason. It is shown to users who are blocked by the maintenance window".into());
+        } else if reason.chars().count() > MAX_REASON_CHARS || reason.chars().any(char::is_control) {
+            reject("reason", format!("The reason must be one line of at most {MAX_REASON_CHARS} characters"));
         }
-        if wrong.is_empty() { Ok(Maintenance { from, until: self.until, reason, actor, user }) } else { Err(wrong) }
+        if errors.is_empty() { Ok(Maintenance { from, until: self.until, reason, actor, user }) } else { Err(errors) }
     }
 }
 
@@ -104,37 +104,37 @@ mod tests {
 
     const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
-    fn asked(from: Option<i64>, until: i64, reason: &str) -> Result<Maintenance, Vec<String>> {
+    fn request_window(from: Option<i64>, until: i64, reason: &str) -> Result<Maintenance, Vec<String>> {
         let from = from.map(|millis| NOW.plus_millis(millis));
         let new = NewMaintenance { from, until: NOW.plus_millis(until), reason: reason.into() };
-        let fields = |wrong: Vec<FieldError>| wrong.into_iter().map(|wrong| wrong.field).collect();
-        new.set_by("anna".into(), UserId::from_random([1; 10]), NOW).map_err(fields)
+        let fields = |errors: Vec<FieldError>| errors.into_iter().map(|errors| errors.field).collect();
+        new.into_window("anna".into(), UserId::from_random([1; 10]), NOW).map_err(fields)
     }
 
     #[test]
-    fn it_begins_goes_on_and_is_over() {
-        let planned = asked(Some(1000), 2000, " disks ").expect("maintenance");
+    fn maintenance_phase_follows_the_start_and_end_times() {
+        let planned = request_window(Some(1000), 2000, " disks ").expect("maintenance");
         assert_eq!(planned.reason, "disks");
-        let at = |millis| planned.phase(NOW.plus_millis(millis));
+        let phase_at = |millis| planned.phase(NOW.plus_millis(millis));
         assert_eq!(
-            [at(999), at(1000), at(1999), at(2000)],
-            [Phase::Planned, Phase::Active, Phase::Active, Phase::Over]
+            [phase_at(999), phase_at(1000), phase_at(1999), phase_at(2000)],
+            [MaintenancePhase::Planned, MaintenancePhase::Active, MaintenancePhase::Active, MaintenancePhase::Ended]
         );
     }
 
     #[test]
-    fn one_that_began_in_the_past_begins_now() {
-        assert_eq!(asked(Some(-5000), 1000, "x").expect("maintenance").from, NOW);
-        assert_eq!(asked(None, 1000, "x").expect("maintenance").from, NOW);
+    fn maintenance_with_a_past_start_starts_now() {
+        assert_eq!(request_window(Some(-5000), 1000, "x").expect("maintenance").from, NOW);
+        assert_eq!(request_window(None, 1000, "x").expect("maintenance").from, NOW);
     }
 
     #[test]
-    fn it_always_has_an_end_and_a_reason() {
-        assert_eq!(asked(None, 0, "").expect_err("wrong"), ["until", "reason"]);
-        assert_eq!(asked(Some(5000), 5000, "x").expect_err("wrong"), ["until"]);
-        assert_eq!(asked(None, 31 * DAY, "x").expect_err("wrong"), ["until"]);
-        assert_eq!(asked(Some(91 * DAY), 92 * DAY, "x").expect_err("wrong"), ["from"]);
-        assert_eq!(asked(None, 1000, "a\nb").expect_err("wrong"), ["reason"]);
-        assert_eq!(asked(None, 1000, &"x".repeat(201)).expect_err("wrong"), ["reason"]);
+    fn rejects_maintenance_with_invalid_times_or_reason() {
+        assert_eq!(request_window(None, 0, "").expect_err("wrong"), ["until", "reason"]);
+        assert_eq!(request_window(Some(5000), 5000, "x").expect_err("wrong"), ["until"]);
+        assert_eq!(request_window(None, 31 * DAY_MILLIS, "x").expect_err("wrong"), ["until"]);
+        assert_eq!(request_window(Some(91 * DAY_MILLIS), 92 * DAY_MILLIS, "x").expect_err("wrong"), ["from"]);
+        assert_eq!(request_window(None, 1000, "a\nb").expect_err("wrong"), ["reason"]);
+        assert_eq!(request_window(None, 1000, &"x".repeat(201)).expect_err("wrong"), ["reason"]);
     }
 }

@@ -74,7 +74,7 @@ impl Inventory {
                 self.groups.entry(group).or_default().variables.insert(name, value.to_owned());
             }
             (group, Section::Children) => {
-                for child in words(line)? {
+                for child in split_words(line)? {
                     self.groups.entry(child).or_default().parents.push(group.clone());
                 }
             }
@@ -83,7 +83,7 @@ impl Inventory {
     }
 
     fn read_hosts(&mut self, line: usize, text: &str, group: &str) -> Result<(), String> {
-        let words = words(text)?;
+        let words = split_words(text)?;
         let Some((pattern, assignments)) = words.split_first() else { return Ok(()) };
         let assigned = assignments.iter().map(|word| variable(word)).collect::<Result<Variables, _>>()?;
         for target in expand(pattern)? {
@@ -186,7 +186,7 @@ fn variable(text: &str) -> Result<(String, String), String> {
 }
 
 /// Splits a line as a shell does: quotes group words, and an unquoted `#` starts a comment.
-fn words(line: &str) -> Result<Vec<String>, String> {
+fn split_words(line: &str) -> Result<Vec<String>, String> {
     let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
     let mut chars = line.chars();
     while let Some(c) = chars.next() {

@@ -4,20 +4,20 @@
 use super::{Key, KeyMeta, ParseReport};
 use crate::{
     ids::{ClusterId, KeyFileId},
+    json_u64::JsonU64,
     time::Timestamp,
-    wide::Wide,
 };
 use serde::{Deserialize, Serialize};
 
 /// The largest file of keys that is taken: a million keys of 40 bytes with values of 100 come to 262 MiB as etcdctl writes them.
-pub const FILE_MAX: u64 = 512 << 20;
+pub const MAX_FILE_BYTES: u64 = 512 << 20;
 
 /// The limit for input that is parsed in memory: one record, or a whole YAML, JSON map, `.env` or properties file.
-pub const DOCUMENT_MAX: u64 = 64 << 20;
+pub const MAX_DOCUMENT_BYTES: u64 = 64 << 20;
 
 /// The most keys that a file has. While one is read, each of its keys is remembered in 16 bytes, so that none is in it twice: with so many
 /// that comes to some 300 MB.
-pub const FILE_KEYS_MAX: usize = 10_000_000;
+pub const MAX_FILE_KEYS: usize = 10_000_000;
 
 /// How existing keys are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -59,7 +59,7 @@ pub struct DeleteKeysParams {
     pub prefix: Key,
     /// Delete only keys that existed at this revision and have not changed since. Set by the plan.
     #[serde(default)]
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
 }
 
 /// Parameters of `import_keys`.
@@ -75,7 +75,7 @@ pub struct ImportKeysParams {
     pub mode: ImportMode,
     /// Keys modified after this revision are not changed. Set by the plan.
     #[serde(default)]
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
     /// The common prefix of all keys in the file. Set by the plan.
     #[serde(default)]
     pub prefix: Option<Key>,
@@ -99,15 +99,16 @@ pub struct CopyKeysParams {
     pub mode: ImportMode,
     /// The revision of the source cluster to copy. Set by the plan.
     #[serde(default)]
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
     /// A revision of the destination cluster. Keys modified there after this revision are not changed. Set by the plan.
     #[serde(default)]
-    pub seen: Option<Wide>,
+    #[serde(rename = "seen")]
+    pub destination_revision: Option<JsonU64>,
 }
 
 impl CopyKeysParams {
     /// What the copies start with.
-    pub fn target(&self) -> &Key {
+    pub fn destination_prefix(&self) -> &Key {
         self.to_prefix.as_ref().unwrap_or(&self.prefix)
     }
 }
@@ -123,15 +124,16 @@ pub struct KeyFile {
     /// Original file name.
     pub name: String,
     /// Stored size in bytes.
-    pub bytes: Wide,
+    pub bytes: JsonU64,
     /// Number of keys.
-    pub keys: Wide,
+    pub keys: JsonU64,
     /// Creation time.
     pub at: Timestamp,
     /// Who created the file.
     pub actor: String,
     /// Origin of the file, such as an upload or the operation that saved it.
-    pub why: String,
+    #[serde(rename = "why")]
+    pub origin: String,
     /// Expiry time.
     pub until: Timestamp,
     /// How the upload was parsed. Absent for files that the console wrote and for uploads to release 0.1.0.
@@ -143,7 +145,8 @@ pub struct KeyFile {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum ImportWhat {
+#[cfg_attr(feature = "openapi", schema(as = ImportWhat))]
+pub enum ImportAction {
     /// Create the key.
     Add,
     /// Overwrite the key.
@@ -154,14 +157,14 @@ pub enum ImportWhat {
     Skip,
 }
 
-impl ImportWhat {
+impl ImportAction {
     /// As in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
-            ImportWhat::Add => "add",
-            ImportWhat::Change => "change",
-            ImportWhat::Same => "same",
-            ImportWhat::Skip => "skip",
+            ImportAction::Add => "add",
+            ImportAction::Change => "change",
+            ImportAction::Same => "same",
+            ImportAction::Skip => "skip",
         }
     }
 }
@@ -173,22 +176,24 @@ pub struct ImportChange {
     /// The key.
     pub key: Key,
     /// The action.
-    pub what: ImportWhat,
+    #[serde(rename = "what")]
+    pub action: ImportAction,
     /// Line number in the file, starting at 1.
-    pub line: Wide,
+    pub line: JsonU64,
 }
 
 /// A cursor in a stored key file. Pass back the value from a previous response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub struct FilePlace {
+#[cfg_attr(feature = "openapi", schema(as = FilePlace))]
+pub struct FileCursor {
     /// Index of the file part, starting at 0.
     pub part: u32,
     /// Number of records to skip in that part.
     pub skip: u32,
     /// Number of records in the preceding parts.
-    pub before: Wide,
+    pub before: JsonU64,
 }
 
 /// A request to preview an import. Each request scans for a few seconds. To continue, repeat it with `from` set to the
@@ -201,7 +206,7 @@ pub struct PreviewQuery {
     pub mode: ImportMode,
     /// The `next` or `unnamed` value of the previous response; null to start at the beginning.
     #[serde(default)]
-    pub from: Option<FilePlace>,
+    pub from: Option<FileCursor>,
     /// Stop scanning once the next 100 keys have been listed.
     #[serde(default)]
     pub names: bool,
@@ -212,26 +217,29 @@ pub struct PreviewQuery {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ImportPreview {
     /// Number of records scanned for this response.
-    pub looked: Wide,
+    #[serde(rename = "looked")]
+    pub scanned: JsonU64,
     /// Total number of records in the file.
-    pub of: Wide,
+    #[serde(rename = "of")]
+    pub total: JsonU64,
     /// Number of keys that would be created.
-    pub adds: Wide,
+    pub adds: JsonU64,
     /// Number of keys that would be overwritten.
-    pub changes: Wide,
+    pub changes: JsonU64,
     /// Number of keys that already have the same value.
-    pub same: Wide,
+    pub same: JsonU64,
     /// Number of keys that have a different value and would be skipped.
-    pub skipped: Wide,
+    pub skipped: JsonU64,
     /// The first 100 records that cannot be written, each with its line number in the uploaded file (starting at 1) and
     /// the reason.
-    pub problems: Vec<(Wide, String)>,
+    pub problems: Vec<(JsonU64, String)>,
     /// The first 100 keys that differ from the cluster.
     pub sample: Vec<ImportChange>,
     /// Cursor of the first key that this response counts but does not list in `sample`; null if all are listed.
-    pub unnamed: Option<FilePlace>,
+    #[serde(rename = "unnamed")]
+    pub first_unlisted: Option<FileCursor>,
     /// The `from` value for the next request; null at the end of the file.
-    pub next: Option<FilePlace>,
+    pub next: Option<FileCursor>,
     /// How the upload was parsed: its format and any warnings.
     #[serde(default)]
     pub parsed: Option<ParseReport>,
@@ -246,7 +254,7 @@ pub struct CompareValueQuery {
     pub key: Key,
     /// Revision of the key; null for the current revision.
     #[serde(default)]
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
     /// The cluster to compare with; null for the same cluster.
     #[serde(default)]
     pub other: Option<ClusterId>,
@@ -255,12 +263,12 @@ pub struct CompareValueQuery {
     pub other_key: Option<Key>,
     /// Revision of the other key; null for the current revision.
     #[serde(default)]
-    pub other_revision: Option<Wide>,
+    pub other_revision: Option<JsonU64>,
 }
 
 impl CompareValueQuery {
     /// The other side, seen from `cluster`: which cluster, and which key.
-    pub fn there<'a>(&'a self, cluster: &'a ClusterId) -> (&'a ClusterId, &'a Key) {
+    pub fn other_side<'a>(&'a self, cluster: &'a ClusterId) -> (&'a ClusterId, &'a Key) {
         (self.other.as_ref().unwrap_or(cluster), self.other_key.as_ref().unwrap_or(&self.key))
     }
 }
@@ -275,7 +283,7 @@ pub struct CompareQuery {
     pub prefix: Key,
     /// Revision of this side; null for the current revision.
     #[serde(default)]
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
     /// The cluster to compare with; null for the same cluster.
     #[serde(default)]
     pub other: Option<ClusterId>,
@@ -284,7 +292,7 @@ pub struct CompareQuery {
     pub other_prefix: Option<Key>,
     /// Revision of the other side; null for the current revision.
     #[serde(default)]
-    pub other_revision: Option<Wide>,
+    pub other_revision: Option<JsonU64>,
     /// The `next` value of the previous response.
     #[serde(default)]
     pub after: Option<Key>,
@@ -292,7 +300,7 @@ pub struct CompareQuery {
 
 impl CompareQuery {
     /// The other side, seen from `cluster`: which cluster, and what its keys start with.
-    pub fn there<'a>(&'a self, cluster: &'a ClusterId) -> (&'a ClusterId, &'a Key) {
+    pub fn other_side<'a>(&'a self, cluster: &'a ClusterId) -> (&'a ClusterId, &'a Key) {
         (self.other.as_ref().unwrap_or(cluster), self.other_prefix.as_ref().unwrap_or(&self.prefix))
     }
 }
@@ -331,11 +339,11 @@ pub struct ComparePage {
     /// Keys that differ, in order.
     pub differences: Vec<KeyDifference>,
     /// Number of keys in this page that have the same value on both sides.
-    pub same: Wide,
+    pub same: JsonU64,
     /// The `after` value for the next request; null if the comparison is complete.
     pub next: Option<Key>,
     /// Revision of this side.
-    pub revision: Wide,
+    pub revision: JsonU64,
     /// Revision of the other side.
-    pub other_revision: Wide,
+    pub other_revision: JsonU64,
 }

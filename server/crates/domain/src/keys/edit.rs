@@ -4,14 +4,14 @@
 use super::{Key, KeyMeta, ValueView};
 use crate::{
     ids::{KeyUndoId, LeaseId},
+    json_u64::JsonU64,
     time::Timestamp,
-    wide::Wide,
 };
 use serde::{Deserialize, Serialize};
 
 /// The largest value that fits into etcd's default `--max-request-bytes` of 1.5 MiB. A cluster can have a higher limit,
 /// so a larger value causes only a warning.
-pub const DEFAULT_VALUE_MAX: usize = 1_572_864 - 4096;
+pub const DEFAULT_MAX_VALUE_BYTES: usize = 1_572_864 - 4096;
 
 /// The encoding of a new value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -61,7 +61,8 @@ pub struct PutKey {
     /// The key.
     pub key: Key,
     /// Expected `mod_revision`; 0 if the key must not exist.
-    pub seen: Wide,
+    #[serde(rename = "seen")]
+    pub expected_revision: JsonU64,
     /// The value.
     pub value: String,
     /// Encoding of the value.
@@ -87,7 +88,8 @@ pub struct DeleteKey {
     /// The key.
     pub key: Key,
     /// Expected `mod_revision`.
-    pub seen: Wide,
+    #[serde(rename = "seen")]
+    pub expected_revision: JsonU64,
 }
 
 /// A request to rename or copy a key in one transaction. The lease is preserved.
@@ -98,7 +100,8 @@ pub struct MoveKey {
     /// Source key.
     pub from: Key,
     /// Expected `mod_revision` of the source key.
-    pub seen: Wide,
+    #[serde(rename = "seen")]
+    pub expected_revision: JsonU64,
     /// Destination key, which must not exist.
     pub to: Key,
     /// Keep the source key (copy instead of rename).
@@ -114,9 +117,10 @@ pub struct RestoreKey {
     /// The key.
     pub key: Key,
     /// The revision to restore.
-    pub revision: Wide,
+    pub revision: JsonU64,
     /// Expected current `mod_revision`; 0 if the key does not exist.
-    pub seen: Wide,
+    #[serde(rename = "seen")]
+    pub expected_revision: JsonU64,
 }
 
 /// The outcome of a key change.
@@ -127,21 +131,24 @@ pub enum EditOutcome {
     /// The change was applied.
     Done,
     /// Compare-and-swap conflict; nothing was changed. `theirs` contains the current value.
-    Lost,
+    #[serde(rename = "lost")]
+    Conflict,
 }
 
 /// The result of a key change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct EditAnswer {
+#[cfg_attr(feature = "openapi", schema(as = EditAnswer))]
+pub struct EditResult {
     /// Outcome.
     pub outcome: EditOutcome,
     /// The revision of the change or of the conflict.
-    pub revision: Wide,
+    pub revision: JsonU64,
     /// ID for undoing the change, if it overwrote or deleted a value.
     pub undo: Option<KeyUndoId>,
     /// The current value after a conflict; null if the key no longer exists.
-    pub theirs: Option<Box<ValueView>>,
+    #[serde(rename = "theirs")]
+    pub current: Option<Box<ValueView>>,
     /// A notice, for example that etcd's response was lost and the outcome was determined by reading the key.
     pub note: String,
 }
@@ -161,7 +168,7 @@ pub struct KeyUndo {
     /// Whether the change deleted the key.
     pub deleted: bool,
     /// The revision of the change. Undo succeeds only if the key has not changed since.
-    pub revision: Wide,
+    pub revision: JsonU64,
     /// Key metadata before the change.
     pub before: KeyMeta,
     /// Expiry time of this undo record.
@@ -193,7 +200,8 @@ pub struct LeasePage {
     /// The `after` value for the next page; null on the last page.
     pub next: Option<LeaseId>,
     /// Total number of leases in the cluster.
-    pub all: Wide,
+    #[serde(rename = "all")]
+    pub total: JsonU64,
 }
 
 /// A request to grant a lease.

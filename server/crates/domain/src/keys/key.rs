@@ -8,7 +8,7 @@ use std::{
 };
 
 /// The longest key that the console writes. etcd itself knows no limit but that of a request.
-pub const KEY_MAX: usize = 4096;
+pub const MAX_KEY_BYTES: usize = 4096;
 
 /// A key, or the prefix of keys. Written as text: UTF-8 as it is, a backslash as `\\`, and every byte that is no text, a
 /// control or an invisible character as `\xNN`.
@@ -37,16 +37,16 @@ impl Key {
     }
 
     /// The first key that is not below this prefix; none when there is none (etcd writes that as one zero byte).
-    pub fn end(&self) -> Option<Self> {
-        let kept = self.0.iter().rposition(|byte| *byte < u8::MAX)?;
-        let mut end = self.0[..=kept].to_vec();
-        end[kept] += 1;
+    pub fn prefix_end(&self) -> Option<Self> {
+        let last = self.0.iter().rposition(|byte| *byte < u8::MAX)?;
+        let mut end = self.0[..=last].to_vec();
+        end[last] += 1;
         Some(Self(end))
     }
 
     /// The key right after this one.
     #[must_use]
-    pub fn next(&self) -> Self {
+    pub fn successor(&self) -> Self {
         let mut next = self.0.clone();
         next.push(0);
         Self(next)
@@ -55,7 +55,7 @@ impl Key {
 
 /// Characters that would be acted on or not be seen: controls, line and paragraph ends, zero widths, and those that
 /// change the direction of what comes after them (a key could then look like another one).
-pub fn hidden(c: char) -> bool {
+pub fn is_invisible(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}'
             | '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
@@ -67,7 +67,7 @@ impl fmt::Display for Key {
             for c in chunk.valid().chars() {
                 match c {
                     '\\' => f.write_str("\\\\")?,
-                    c if hidden(c) => {
+                    c if is_invisible(c) => {
                         let mut bytes = [0; 4];
                         c.encode_utf8(&mut bytes).bytes().try_for_each(|byte| write!(f, "\\x{byte:02x}"))?;
                     }
@@ -142,7 +142,7 @@ impl<'de> Deserialize<'de> for Key {
 #[cfg(feature = "openapi")]
 impl utoipa::PartialSchema for Key {
     fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::schema::Schema> {
-        crate::wide::string_schema(
+        crate::json_u64::string_schema(
             "Bytes encoded as text: UTF-8 unchanged, `\\\\` for a backslash, `\\xNN` for any other byte.",
         )
     }
@@ -156,43 +156,43 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_key_is_written_so_that_a_screen_shows_it_and_nothing_happens() {
-        let written = |bytes: &[u8]| Key(bytes.to_vec()).to_string();
-        assert_eq!(written(b"/service/pg-main/leader"), "/service/pg-main/leader");
-        assert_eq!(written("/ключ/🔑/שלום".as_bytes()), "/ключ/🔑/שלום");
-        assert_eq!(written(b"a\0b\nc\xff\\"), "a\\x00b\\x0ac\\xff\\\\");
-        assert_eq!(written("gnp\u{202e}exe".as_bytes()), "gnp\\xe2\\x80\\xaeexe");
-        assert_eq!(written(b"<script>\"'"), "<script>\"'");
+    fn key_text_escapes_control_and_invisible_characters() {
+        let display = |bytes: &[u8]| Key(bytes.to_vec()).to_string();
+        assert_eq!(display(b"/service/pg-main/leader"), "/service/pg-main/leader");
+        assert_eq!(display("/ключ/🔑/שלום".as_bytes()), "/ключ/🔑/שלום");
+        assert_eq!(display(b"a\0b\nc\xff\\"), "a\\x00b\\x0ac\\xff\\\\");
+        assert_eq!(display("gnp\u{202e}exe".as_bytes()), "gnp\\xe2\\x80\\xaeexe");
+        assert_eq!(display(b"<script>\"'"), "<script>\"'");
     }
 
     #[test]
-    fn an_escape_that_is_none_is_told_with_its_place() {
+    fn invalid_escape_reports_its_offset() {
         assert_eq!("ab\\x4".parse::<Key>(), Err(BadEscape { at: 2 }));
         assert_eq!("\\q".parse::<Key>(), Err(BadEscape { at: 0 }));
         assert_eq!("a\\n\\x00".parse::<Key>(), Ok(Key(b"a\n\0".to_vec())));
     }
 
     #[test]
-    fn a_prefix_ends_where_its_last_byte_can_grow() {
-        assert_eq!(Key::raw("/a/").end(), Some(Key::raw("/a0")));
-        assert_eq!(Key(vec![b'a', 0xff, 0xff]).end(), Some(Key::raw("b")));
-        assert_eq!(Key(vec![0xff]).end(), None);
-        assert_eq!(Key::default().end(), None);
+    fn prefix_end_increments_the_last_byte_below_0xff() {
+        assert_eq!(Key::raw("/a/").prefix_end(), Some(Key::raw("/a0")));
+        assert_eq!(Key(vec![b'a', 0xff, 0xff]).prefix_end(), Some(Key::raw("b")));
+        assert_eq!(Key(vec![0xff]).prefix_end(), None);
+        assert_eq!(Key::default().prefix_end(), None);
     }
 
     proptest! {
         #[test]
-        fn no_byte_is_lost(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+        fn key_text_round_trips(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
             let key = Key(bytes);
             prop_assert_eq!(key.to_string().parse::<Key>(), Ok(key.clone()));
-            prop_assert!(!key.to_string().contains(hidden));
+            prop_assert!(!key.to_string().contains(is_invisible));
         }
 
         #[test]
-        fn keys_below_a_prefix_lie_before_its_end(prefix in proptest::collection::vec(any::<u8>(), 0..5), rest in proptest::collection::vec(any::<u8>(), 0..5)) {
+        fn keys_with_a_prefix_sort_before_its_end(prefix in proptest::collection::vec(any::<u8>(), 0..5), rest in proptest::collection::vec(any::<u8>(), 0..5)) {
             let prefix = Key(prefix);
             let key = Key([prefix.0.clone(), rest].concat());
-            prop_assert!(key >= prefix && prefix.end().is_none_or(|end| key < end));
+            prop_assert!(key >= prefix && prefix.prefix_end().is_none_or(|end| key < end));
         }
     }
 }

@@ -11,7 +11,7 @@ pub enum LineEnding {
 
 impl LineEnding {
     /// The line ending of `text`. `None` if it has mixed endings or a lone CR, which an edit could not preserve.
-    pub fn of(text: &str) -> Option<Self> {
+    pub fn detect(text: &str) -> Option<Self> {
         match text.matches('\r').count() {
             0 => Some(Self::Lf),
             n => (text.matches("\r\n").count() == n && text.matches('\n').count() == n).then_some(Self::Crlf),
@@ -35,7 +35,7 @@ mod tests {
         fn a_detected_line_ending_survives_a_text_area(text in "(a|\r\n|\n|\r){0,6}") {
             let in_text_area = text.replace("\r\n", "\n").replace('\r', "\n");
             let restoring = [LineEnding::Lf, LineEnding::Crlf].into_iter().find(|end| end.apply(&in_text_area) == text);
-            prop_assert_eq!(LineEnding::of(&text), restoring);
+            prop_assert_eq!(LineEnding::detect(&text), restoring);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The prefixes that take the most space and the most writes.
 
 use super::Key;
-use crate::wide::Wide;
+use crate::json_u64::JsonU64;
 use serde::{Deserialize, Serialize};
 
 /// The keys of one prefix. A key counts toward its folder, cut to two levels: `/a/b/c/d` toward `/a/b/`.
@@ -11,11 +11,11 @@ pub struct PrefixUsage {
     /// The prefix; empty for keys that are in no folder.
     pub prefix: Key,
     /// Number of keys.
-    pub keys: Wide,
+    pub keys: JsonU64,
     /// Bytes of the keys and their current values, without history.
-    pub bytes: Wide,
+    pub bytes: JsonU64,
     /// Number of writes to these keys since they were created. Deleted keys are not counted.
-    pub writes: Wide,
+    pub writes: JsonU64,
 }
 
 /// The top prefixes among the keys that the caller can see.
@@ -23,9 +23,9 @@ pub struct PrefixUsage {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyUsage {
     /// Number of keys that were read.
-    pub keys: Wide,
+    pub keys: JsonU64,
     /// Bytes of those keys and their values.
-    pub bytes: Wide,
+    pub bytes: JsonU64,
     /// False if the time limit ended the scan before the last key.
     pub complete: bool,
     /// The ten prefixes with the most bytes, largest first.

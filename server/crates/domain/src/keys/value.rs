@@ -2,14 +2,15 @@
 //! eye, capped, and never what is written back, but for two: base64, and the text of what is text as it is stored.
 
 use super::{Key, KeyMeta};
-use crate::{ids::MemberId, plan::DiffLine, time::Timestamp, wide::Wide};
+use crate::{ids::MemberId, json_u64::JsonU64, plan::DiffLine, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// The display format of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum Form {
+#[cfg_attr(feature = "openapi", schema(as = Form))]
+pub enum ValueFormat {
     /// UTF-8.
     Text,
     /// Indented JSON, with numbers exactly as stored.
@@ -24,19 +25,26 @@ pub enum Form {
     Base64,
 }
 
-impl Form {
+impl ValueFormat {
     /// All, as offered.
-    pub const ALL: [Form; 6] = [Form::Text, Form::Json, Form::Tree, Form::Yaml, Form::Hex, Form::Base64];
+    pub const ALL: [ValueFormat; 6] = [
+        ValueFormat::Text,
+        ValueFormat::Json,
+        ValueFormat::Tree,
+        ValueFormat::Yaml,
+        ValueFormat::Hex,
+        ValueFormat::Base64,
+    ];
 
     /// As in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
-            Form::Text => "text",
-            Form::Json => "json",
-            Form::Tree => "tree",
-            Form::Yaml => "yaml",
-            Form::Hex => "hex",
-            Form::Base64 => "base64",
+            ValueFormat::Text => "text",
+            ValueFormat::Json => "json",
+            ValueFormat::Tree => "tree",
+            ValueFormat::Yaml => "yaml",
+            ValueFormat::Hex => "hex",
+            ValueFormat::Base64 => "base64",
         }
     }
 }
@@ -50,10 +58,10 @@ pub struct ValueQuery {
     pub key: Key,
     /// The revision to read; null for the current revision.
     #[serde(default)]
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
     /// Display format; detected if null.
     #[serde(default)]
-    pub form: Option<Form>,
+    pub form: Option<ValueFormat>,
     /// Return the whole value without truncation.
     #[serde(default)]
     pub all: bool,
@@ -71,21 +79,22 @@ pub struct ValueView {
     /// Key metadata, which always includes the size.
     pub meta: KeyMeta,
     /// The revision that was read.
-    pub revision: Wide,
+    pub revision: JsonU64,
     /// Remaining lease TTL in seconds at the time of the read.
     pub ttl: Option<i64>,
     /// The detected format, after decompression.
-    pub detected: Form,
+    pub detected: ValueFormat,
     /// Available display formats.
-    pub forms: Vec<Form>,
+    pub forms: Vec<ValueFormat>,
     /// The format of `text`.
-    pub form: Form,
+    pub form: ValueFormat,
     /// The formatted value; empty if the value is masked or the format is `tree`.
     pub text: String,
     /// The lines of the tree.
     pub tree: Vec<TreeLine>,
     /// Whether the value is truncated.
-    pub cut: bool,
+    #[serde(rename = "cut")]
+    pub truncated: bool,
     /// Whether the value is masked. A masked value is omitted until it is revealed.
     pub masked: bool,
     /// Whether the value is gzip-compressed. All formats except `base64` show the decompressed content.
@@ -98,18 +107,18 @@ pub struct ValueView {
 
 impl ValueView {
     /// A value of which nothing is shown.
-    pub fn masked(key: Key, meta: KeyMeta, revision: Wide) -> Self {
+    pub fn masked(key: Key, meta: KeyMeta, revision: JsonU64) -> Self {
         Self {
             key,
             meta,
             revision,
             ttl: None,
-            detected: Form::Text,
+            detected: ValueFormat::Text,
             forms: Vec::new(),
-            form: Form::Text,
+            form: ValueFormat::Text,
             text: String::new(),
             tree: Vec::new(),
-            cut: false,
+            truncated: false,
             masked: true,
             gzip: false,
             is_text: false,
@@ -129,7 +138,8 @@ pub struct TreeLine {
     /// A scalar as written in the JSON, or the size of an object (`{3}`) or array (`[3]`).
     pub value: String,
     /// Whether the line has children.
-    pub opens: bool,
+    #[serde(rename = "opens")]
+    pub has_children: bool,
 }
 
 /// Metadata of a Kubernetes object, from `k8s.io/apimachinery/pkg/runtime.Unknown` and `ObjectMeta`.
@@ -157,7 +167,7 @@ pub struct HistoryQuery {
     pub key: Key,
     /// Return changes before this revision; null for the latest changes.
     #[serde(default)]
-    pub before: Option<Wide>,
+    pub before: Option<JsonU64>,
     /// Page size; at most 200.
     pub limit: u32,
     /// Reveal masked values. This is recorded in the audit log.
@@ -165,7 +175,8 @@ pub struct HistoryQuery {
     pub reveal: bool,
     /// Wait up to a minute, instead of a few seconds, for history from before the key was last created.
     #[serde(default)]
-    pub patient: bool,
+    #[serde(rename = "patient")]
+    pub long_timeout: bool,
 }
 
 /// A page of a key's history, newest first.
@@ -176,13 +187,14 @@ pub struct HistoryPage {
     pub changes: Vec<KeyChange>,
     /// The `before` value for the next request; null if there is no older history or reading it timed out (see
     /// `untold`).
-    pub next: Option<Wide>,
+    pub next: Option<JsonU64>,
     /// Reading the history before this revision timed out. Retry with this value as `before` and with `patient`. Null
     /// if there was no timeout.
     #[serde(default)]
-    pub untold: Option<Wide>,
+    #[serde(rename = "untold")]
+    pub timed_out_before: Option<JsonU64>,
     /// The compaction revision. Changes at or before it can be missing. 0 if etcd was never compacted.
-    pub compacted: Wide,
+    pub compacted: JsonU64,
 }
 
 /// One change of a key.
@@ -192,7 +204,7 @@ pub struct KeyChange {
     /// The key.
     pub key: Key,
     /// The revision of the change.
-    pub revision: Wide,
+    pub revision: JsonU64,
     /// Whether the change deleted the key.
     pub deleted: bool,
     /// Key metadata after the change, or before it for a deletion.
@@ -206,13 +218,14 @@ pub struct KeyChange {
 /// Watch events for a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct KeyNews {
+#[cfg_attr(feature = "openapi", schema(as = KeyNews))]
+pub struct KeyWatchEvents {
     /// The prefix.
     pub prefix: Key,
     /// The changes, oldest first.
     pub changes: Vec<KeyChange>,
     /// The revision up to which changes have been reported. More changes at this revision can follow.
-    pub revision: Wide,
+    pub revision: JsonU64,
     /// Description of changes that were missed because of a compaction or too many events; empty if none were missed.
     pub missed: String,
     /// Why the watch is interrupted; empty while it works.
@@ -227,10 +240,10 @@ pub struct DiffQuery {
     /// The key.
     pub key: Key,
     /// The revision to compare from.
-    pub from: Wide,
+    pub from: JsonU64,
     /// The revision to compare to; null for the current revision.
     #[serde(default)]
-    pub to: Option<Wide>,
+    pub to: Option<JsonU64>,
     /// Compare masked values. This is recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
@@ -247,7 +260,8 @@ pub struct ValueDiff {
     /// The bytes differ, but the JSON is equivalent.
     pub same_json: bool,
     /// The values were truncated for the comparison.
-    pub cut: bool,
+    #[serde(rename = "cut")]
+    pub truncated: bool,
     /// The same comparison as YAML, if the values are Kubernetes objects in protobuf.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub yaml: Option<YamlDiff>,
@@ -260,7 +274,8 @@ pub struct YamlDiff {
     /// Line diff.
     pub lines: Vec<DiffLine>,
     /// The YAML was truncated for the comparison.
-    pub cut: bool,
+    #[serde(rename = "cut")]
+    pub truncated: bool,
 }
 
 impl ValueDiff {
@@ -268,14 +283,14 @@ impl ValueDiff {
     #[must_use]
     pub fn prefer_yaml(mut self) -> Self {
         if let Some(yaml) = self.yaml.take() {
-            (self.lines, self.cut) = (yaml.lines, yaml.cut);
+            (self.lines, self.truncated) = (yaml.lines, yaml.truncated);
         }
         self
     }
 }
 
 /// The most bytes that each text of a merge has: what etcd takes at most by default (`--max-request-bytes`).
-pub const MERGE_MAX: usize = 1_572_864;
+pub const MAX_MERGE_BYTES: usize = 1_572_864;
 
 /// A request for a three-way merge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -293,32 +308,35 @@ pub struct MergeQuery {
 /// The result of a line-based three-way merge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Merged {
+#[cfg_attr(feature = "openapi", schema(as = Merged))]
+pub struct MergeResult {
     /// The merged text. Conflicts are marked with the lines `<<<<<<< mine`, `=======` and `>>>>>>> theirs`.
     pub text: String,
     /// Number of conflicts.
     pub conflicts: u32,
 }
 
-impl Merged {
+impl MergeResult {
     /// The line before mine.
-    pub const BEGIN: &'static str = "<<<<<<< mine";
+    pub const CONFLICT_START: &'static str = "<<<<<<< mine";
     /// The line between mine and theirs.
-    pub const BETWEEN: &'static str = "=======";
+    pub const CONFLICT_SEPARATOR: &'static str = "=======";
     /// The line after theirs.
-    pub const END: &'static str = ">>>>>>> theirs";
+    pub const CONFLICT_END: &'static str = ">>>>>>> theirs";
 }
 
 /// A replication check: one key read separately from every member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct EveryMember {
+#[cfg_attr(feature = "openapi", schema(as = EveryMember))]
+pub struct ReplicationCheck {
     /// The result from each member.
     pub members: Vec<MemberReading>,
     /// Whether all responding members agree; null if fewer than two responded.
     pub agree: Option<bool>,
     /// Summary of the result.
-    pub words: String,
+    #[serde(rename = "words")]
+    pub summary: String,
     /// Time of the check.
     pub at: Timestamp,
 }
@@ -332,11 +350,11 @@ pub struct MemberReading {
     /// Member name.
     pub name: String,
     /// The member's current revision.
-    pub revision: Wide,
+    pub revision: JsonU64,
     /// The revision of the key's last modification; null if the member does not have the key.
-    pub mod_revision: Option<Wide>,
+    pub mod_revision: Option<JsonU64>,
     /// Value size in bytes.
-    pub size: Option<Wide>,
+    pub size: Option<JsonU64>,
     /// The first 16 digits of the value's SHA-256. For a masked value, each response uses a new salt, so the hash shows
     /// only whether members agree.
     pub digest: String,

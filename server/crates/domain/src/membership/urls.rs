@@ -33,10 +33,10 @@ pub struct UpdateUrlsParams {
 
 impl UpdateUrlsParams {
     /// Fills in what stays as it is, from the member's URLs now.
-    pub fn complete(&mut self, peer_url: &str, client_url: &str) {
-        for (url, now) in [(&mut self.peer_url, peer_url), (&mut self.client_url, client_url)] {
+    pub fn fill_defaults(&mut self, peer_url: &str, client_url: &str) {
+        for (url, current) in [(&mut self.peer_url, peer_url), (&mut self.client_url, client_url)] {
             if url.is_empty() {
-                now.clone_into(url);
+                current.clone_into(url);
             }
         }
     }
@@ -46,8 +46,8 @@ impl UpdateUrlsParams {
     /// stays as it is is not judged. Each URL keeps its own scheme: members can speak TLS with each other and not with clients.
     pub fn validate(&self, peer_url: &str, client_url: &str, scheme: Scheme, taken: &[String]) -> Vec<FieldError> {
         let port = |url: &str| split_url(url).ok().map(|(_, port)| port);
-        let judge = |url: &str, now: &str, other: &str| {
-            check_url(url, now.split_once("://").map_or(scheme.as_str(), |(own, _)| own))?;
+        let validate_url = |url: &str, current: &str, other: &str| {
+            check_url(url, current.split_once("://").map_or(scheme.as_str(), |(current_scheme, _)| current_scheme))?;
             if taken.iter().any(|t| t == url) {
                 return Err("Another member has this URL".to_owned());
             }
@@ -57,9 +57,9 @@ impl UpdateUrlsParams {
             Ok(())
         };
         let mut errors = Vec::new();
-        let mut check = |field: &str, url: &str, now: &str, other: &str| {
-            if url != now
-                && let Err(message) = judge(url, now, other)
+        let mut check = |field: &str, url: &str, current: &str, other: &str| {
+            if url != current
+                && let Err(message) = validate_url(url, current, other)
             {
                 errors.push(FieldError { field: field.to_owned(), message });
             }
@@ -96,41 +96,44 @@ fn check_url(url: &str, scheme: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// Why it cannot be told where it has to listen, in words.
-pub fn listen_urls(present: &str, from: &str, to: &str) -> Result<String, String> {
-    let ((was, old_port), (new, port)) = (split_url(from)?, split_url(to)?);
+pub fn listen_urls(current: &str, from: &str, to: &str) -> Result<String, String> {
+    let ((old_host, old_port), (new_host, port)) = (split_url(from)?, split_url(to)?);
     let is_ip = |address: &str| address.parse::<IpAddr>().is_ok();
     let (mut urls, mut moved): (Vec<String>, bool) = (Vec::new(), false);
-    for url in present.split(',').map(str::trim).filter(|url| !url.is_empty()) {
-        let (host, at) = split_url(url)?;
-        let followed = if at == old_port {
+    for url in current.split(',').map(str::trim).filter(|url| !url.is_empty()) {
+        let (host, listen_port) = split_url(url)?;
+        let updated = if listen_port == old_port {
             moved = true;
             let scheme = url.split_once("://").map_or("", |(scheme, _)| scheme);
             // etcd listens on IP addresses only, so a name is not listened at; what stood for one was its own address.
-            let own = !everywhere(&host) && !is_loopback(&host) && (host == was || !is_ip(&was));
-            let host = if own && is_ip(&new) { &new } else { &host };
+            let is_member_address =
+                !is_wildcard(&host) && !is_loopback(&host) && (host == old_host || !is_ip(&old_host));
+            let host = if is_member_address && is_ip(&new_host) { &new_host } else { &host };
             format!("{scheme}://{}:{port}", url_host(host))
         } else {
             url.to_owned()
         };
-        if !urls.contains(&followed) {
-            urls.push(followed);
+        if !urls.contains(&updated) {
+            urls.push(updated);
         }
     }
     if !moved {
-        return Err(format!("the member listens on {present}, which does not include the port of {from}"));
+        return Err(format!("the member listens on {current}, which does not include the port of {from}"));
     }
-    let reached = |url: &String| {
-        let there = |host: &str| everywhere(host) || host == new || new == was || !is_ip(&new);
-        split_url(url).is_ok_and(|(host, at)| at == port && !is_loopback(&host) && there(&host))
+    let serves_new_url = |url: &String| {
+        let host_matches =
+            |host: &str| is_wildcard(host) || host == new_host || new_host == old_host || !is_ip(&new_host);
+        split_url(url)
+            .is_ok_and(|(host, listen_port)| listen_port == port && !is_loopback(&host) && host_matches(&host))
     };
-    if !urls.iter().any(reached) {
-        return Err(format!("the member listens on {present}, from which the listen URL for {to} cannot be derived"));
+    if !urls.iter().any(serves_new_url) {
+        return Err(format!("the member listens on {current}, from which the listen URL for {to} cannot be derived"));
     }
     Ok(urls.join(","))
 }
 
 /// Whether a listener there takes connections to every address of its host.
-fn everywhere(host: &str) -> bool {
+fn is_wildcard(host: &str) -> bool {
     host.is_empty() || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
@@ -149,14 +152,14 @@ mod tests {
             client_url: client_url.into(),
             token: String::new(),
         };
-        params.complete(PEER, CLIENT);
+        params.fill_defaults(PEER, CLIENT);
         let taken = ["http://10.0.0.2:2380".to_owned(), "http://10.0.0.2:2379".to_owned()];
         let errors = params.validate(PEER, CLIENT, Scheme::Http, &taken);
         errors.into_iter().map(|e| (e.field, e.message)).collect()
     }
 
     #[test]
-    fn what_is_left_out_or_stays_is_fine() {
+    fn accepts_omitted_unchanged_and_valid_urls() {
         for (peer, client) in [
             ("", ""),
             (PEER, CLIENT),
@@ -170,8 +173,8 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_url_is_said_at_its_field() {
-        for wrong in [
+    fn invalid_url_is_reported_on_its_field() {
+        for invalid in [
             "https://10.0.0.1:2390",
             "10.0.0.1:2390",
             "http://10.0.0.1",
@@ -188,8 +191,12 @@ mod tests {
             "http://10.0.0.2:2379",
             CLIENT,
         ] {
-            let found = errors(wrong, "");
-            assert_eq!(found.iter().map(|(field, _)| field.as_str()).collect::<Vec<_>>(), ["peer_url"], "{wrong}");
+            let field_errors = errors(invalid, "");
+            assert_eq!(
+                field_errors.iter().map(|(field, _)| field.as_str()).collect::<Vec<_>>(),
+                ["peer_url"],
+                "{invalid}"
+            );
         }
         let client = |message: &str| vec![("client_url".to_owned(), message.to_owned())];
         assert_eq!(errors("", "http://10.0.0.2:2379"), client("Another member has this URL"));
@@ -197,8 +204,8 @@ mod tests {
     }
 
     #[test]
-    fn members_that_speak_tls_with_each_other_alone_go_on_with_it() {
-        let judged = |peer_url: &str, client_url: &str| {
+    fn peer_and_client_urls_keep_their_own_schemes() {
+        let error_fields = |peer_url: &str, client_url: &str| {
             let params = UpdateUrlsParams {
                 cluster: ClusterId::from_random([1; 10]),
                 member: MemberId(1),
@@ -209,18 +216,18 @@ mod tests {
             let errors = params.validate("https://10.0.0.1:2380", CLIENT, Scheme::Http, &[]);
             errors.into_iter().map(|e| e.field).collect::<Vec<_>>()
         };
-        assert!(judged("https://10.0.0.1:2390", "http://10.0.0.1:2389").is_empty());
-        assert_eq!(judged("http://10.0.0.1:2390", "https://10.0.0.1:2389"), ["peer_url", "client_url"]);
+        assert!(error_fields("https://10.0.0.1:2390", "http://10.0.0.1:2389").is_empty());
+        assert_eq!(error_fields("http://10.0.0.1:2390", "https://10.0.0.1:2389"), ["peer_url", "client_url"]);
     }
 
     #[test]
-    fn it_listens_where_it_is_reached_and_loopback_follows_with_the_port() {
-        let to = |to: &str, present: &str| listen_urls(present, CLIENT, to);
+    fn listen_urls_follow_the_advertised_address_and_port() {
+        let to = |to: &str, current: &str| listen_urls(current, CLIENT, to);
         let ok = |text: &str| Ok(text.to_owned());
         let new = "http://10.0.0.9:2389";
         assert_eq!(to(new, CLIENT), ok(new));
-        let guide = "http://10.0.0.1:2379, http://localhost:2379";
-        assert_eq!(to(new, guide), ok("http://10.0.0.9:2389,http://localhost:2389"));
+        let standard = "http://10.0.0.1:2379, http://localhost:2379";
+        assert_eq!(to(new, standard), ok("http://10.0.0.9:2389,http://localhost:2389"));
         assert_eq!(to(new, "http://0.0.0.0:2379"), ok("http://0.0.0.0:2389"));
         assert_eq!(to(new, "http://[::]:2379,http://10.0.0.1:5000"), ok("http://[::]:2389,http://10.0.0.1:5000"));
         // A name is not listened at.
@@ -230,11 +237,11 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_told_is_refused() {
-        for present in ["", "http://10.0.0.1:5000", "unix://etcd", "http://10.0.0.7:2379", "http://localhost:2379"] {
-            assert!(listen_urls(present, CLIENT, "http://10.0.0.9:2389").is_err(), "{present}");
+    fn rejects_listen_urls_that_cannot_be_derived() {
+        for current in ["", "http://10.0.0.1:5000", "unix://etcd", "http://10.0.0.7:2379", "http://localhost:2379"] {
+            assert!(listen_urls(current, CLIENT, "http://10.0.0.9:2389").is_err(), "{current}");
         }
-        let behind = listen_urls("http://192.168.0.1:2379", CLIENT, "http://10.0.0.1:2389");
-        assert_eq!(behind.as_deref(), Ok("http://192.168.0.1:2389"), "only the port changes");
+        let behind_nat = listen_urls("http://192.168.0.1:2379", CLIENT, "http://10.0.0.1:2389");
+        assert_eq!(behind_nat.as_deref(), Ok("http://192.168.0.1:2389"), "only the port changes");
     }
 }

@@ -15,7 +15,7 @@ use crate::{
         SettingsParams, ShrinkParams, UninstallParams, UpdateUrlsParams,
     },
     plan::OperationClass,
-    snapshots::{RescueParams, RescueWay, RestoreInPlaceParams, RestoreNewParams, ReturnParams},
+    snapshots::{RecoverySource, RescueParams, RestoreInPlaceParams, RestoreNewParams, RevertRestoreParams},
     space::{CompactParams, DefragmentParams, ReclaimSpaceParams, RepairCorruptionParams},
     ssh_key::RotateSshKeyParams,
     tls::{RenewParams, TlsParams},
@@ -26,7 +26,7 @@ use serde_json::Value;
 
 /// The fixed properties of a kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Traits {
+pub struct KindProperties {
     /// Determines the role and the confirmation that a start needs.
     pub class: OperationClass,
     /// Increases when the meaning of the kind's effects changes. A stored plan of another version is not run.
@@ -36,19 +36,19 @@ pub struct Traits {
     /// No other snapshot starts while it runs, because the data is being replaced.
     pub blocks_snapshots: bool,
     /// Its start ends a paused operation on the same cluster instead of being refused.
-    pub takes_over: bool,
+    pub supersedes_paused: bool,
 }
 
-const DANGEROUS: Traits = Traits {
+const DANGEROUS: KindProperties = KindProperties {
     class: OperationClass::Dangerous,
     version: 1,
     changes_keys: false,
     blocks_snapshots: false,
-    takes_over: false,
+    supersedes_paused: false,
 };
-const GUARDED: Traits = Traits { class: OperationClass::Guarded, ..DANGEROUS };
-const KEYS: Traits = Traits { changes_keys: true, ..GUARDED };
-const RESTORE: Traits = Traits { blocks_snapshots: true, ..DANGEROUS };
+const GUARDED: KindProperties = KindProperties { class: OperationClass::Guarded, ..DANGEROUS };
+const KEYS: KindProperties = KindProperties { changes_keys: true, ..GUARDED };
+const RESTORE: KindProperties = KindProperties { blocks_snapshots: true, ..DANGEROUS };
 
 macro_rules! kinds {
     ($($kind:ident($params:ident) = $name:literal, $label:literal, $traits:expr;)+) => {
@@ -79,7 +79,7 @@ macro_rules! kinds {
             }
 
             /// The fixed properties.
-            pub fn traits(self) -> Traits {
+            pub fn traits(self) -> KindProperties {
                 match self { $(Self::$kind => $traits,)+ }
             }
 
@@ -128,7 +128,7 @@ kinds! {
     EnableTls(TlsParams) = "enable_tls", "Enable TLS", DANGEROUS;
     FinishRemoval(FinishRemovalParams) = "finish_removal", "Finish a removal", DANGEROUS;
     ImportKeys(ImportKeysParams) = "import_keys", "Import keys", KEYS;
-    InstallCluster(InstallParams) = "install_cluster", "Install a cluster", Traits { version: 2, ..DANGEROUS };
+    InstallCluster(InstallParams) = "install_cluster", "Install a cluster", KindProperties { version: 2, ..DANGEROUS };
     MoveLeader(MemberParams) = "move_leader", "Transfer leadership", GUARDED;
     PromoteMember(MemberParams) = "promote_member", "Promote a learner", GUARDED;
     ReclaimSpace(ReclaimSpaceParams) = "reclaim_space", "Reclaim space", GUARDED;
@@ -137,16 +137,16 @@ kinds! {
     RepairCorruption(RepairCorruptionParams) = "repair_corruption", "Repair corruption", DANGEROUS;
     RepairDrift(RepairParams) = "repair_drift", "Repair the configuration", DANGEROUS;
     ReplaceMember(ReplaceMemberParams) = "replace_member", "Replace a member", DANGEROUS;
-    RescueCluster(RescueParams) = "rescue_cluster", "Recover from quorum loss", Traits { takes_over: true, ..RESTORE };
+    RescueCluster(RescueParams) = "rescue_cluster", "Recover from quorum loss", KindProperties { supersedes_paused: true, ..RESTORE };
     RestoreInPlace(RestoreInPlaceParams) = "restore_in_place", "Restore a snapshot", RESTORE;
     RestoreNew(RestoreNewParams) = "restore_new", "Restore to a new cluster", RESTORE;
-    ReturnFromRestore(ReturnParams) = "return_from_restore", "Revert a restore", RESTORE;
+    ReturnFromRestore(RevertRestoreParams) = "return_from_restore", "Revert a restore", RESTORE;
     RollingRestart(RestartParams) = "rolling_restart", "Restart members", DANGEROUS;
     RotateCa(TlsParams) = "rotate_ca", "Rotate the CA", DANGEROUS;
     RotateSshKey(RotateSshKeyParams) = "rotate_ssh_key", "Rotate the SSH key", DANGEROUS;
     SetAuthentication(AuthenticationParams) = "set_authentication", "Change etcd authentication", DANGEROUS;
     ShrinkCluster(ShrinkParams) = "shrink_cluster", "Shrink a cluster", DANGEROUS;
-    UninstallCluster(UninstallParams) = "uninstall_cluster", "Uninstall a cluster", Traits { version: 2, ..DANGEROUS };
+    UninstallCluster(UninstallParams) = "uninstall_cluster", "Uninstall a cluster", KindProperties { version: 2, ..DANGEROUS };
     UpdateMemberUrls(UpdateUrlsParams) = "update_member_urls", "Change the URLs of a member", DANGEROUS;
     UpgradeCluster(UpgradeParams) = "upgrade_cluster", "Upgrade etcd", DANGEROUS;
 }
@@ -181,12 +181,12 @@ impl OperationParams {
             Self::RestoreInPlace(params) => (Vec::new(), Some(&params.snapshot)),
             Self::RestoreNew(params) => (hosts_of(&params.install.members), Some(&params.snapshot)),
             Self::RescueCluster(params) => {
-                let (source, snapshot) = match &params.way {
-                    Some(RescueWay::Survivor { host } | RescueWay::Database { host }) => (Some(host), None),
-                    Some(RescueWay::Snapshot { snapshot }) => (None, Some(snapshot)),
+                let (source, snapshot) = match &params.source {
+                    Some(RecoverySource::Survivor { host } | RecoverySource::Database { host }) => (Some(host), None),
+                    Some(RecoverySource::Snapshot { snapshot }) => (None, Some(snapshot)),
                     None => (None, None),
                 };
-                (params.unfenced.iter().chain(&params.left_out).chain(source).collect(), snapshot)
+                (params.unfenced.iter().chain(&params.excluded).chain(source).collect(), snapshot)
             }
             Self::Compact(_)
             | Self::CopyKeys(_)
@@ -242,10 +242,10 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_refers_to_its_hosts_but_not_to_text_that_looks_like_one() {
+    fn recovery_references_its_hosts_but_not_a_token_that_looks_like_one() {
         let [a, b, c, name] = [1, 2, 3, 4].map(|n| HostId::from_random([n; 10]));
-        let way = json!({"from": "database", "host": c});
-        let json = json!({"cluster": ClusterId::from_random([1; 10]), "unfenced": [a], "left_out": [b], "way": way, "token": name});
+        let source = json!({"from": "database", "host": c});
+        let json = json!({"cluster": ClusterId::from_random([1; 10]), "unfenced": [a], "left_out": [b], "way": source, "token": name});
         let params = OperationKind::RescueCluster.params(&json).expect("valid");
         assert_eq!(params.references(), References { hosts: vec![&a, &b, &c], snapshot: None });
     }

@@ -1,6 +1,6 @@
 //! The wishes of one install held against one host's facts. Invariant: as in `preflight`: pure.
 
-use super::{check, disk_check, machine_checks, pass_or, place, source};
+use super::{check, conflicts, disk_check, machine_checks, pass_or, source};
 use crate::{
     host::{DiskLatency, HostFacts, HostSummary},
     install::{Footprint, InstallParams},
@@ -30,7 +30,7 @@ pub fn install_checks(
         },
         "Select another host, or wait for the other operation to finish",
     ));
-    checks.extend(place::checks(name, facts, footprint, [params.client_port, params.peer_port]));
+    checks.extend(conflicts::checks(name, facts, footprint, [params.client_port, params.peer_port]));
     checks.push(check(
         "address",
         name,
@@ -49,7 +49,7 @@ pub fn install_checks(
 /// The latency as far as it is the data directory's: it is measured when a host is checked, before any install names a
 /// directory.
 fn latency_check(name: &str, disk: &DiskLatency, data_dir: &str) -> Check {
-    if disk.is_of(data_dir) {
+    if disk.applies_to(data_dir) {
         return disk_check(name, disk);
     }
     check(
@@ -67,9 +67,9 @@ mod tests {
         super::sample::{facts, host, params},
         *,
     };
-    use crate::{host::PortInUse, wide::Wide};
+    use crate::{host::PortInUse, json_u64::JsonU64};
 
-    fn failed(facts: &HostFacts) -> Vec<String> {
+    fn failed_checks(facts: &HostFacts) -> Vec<String> {
         install_checks(&host(), facts, &params(), "10.77.0.11", &Footprint::new("/var/lib/etcd"))
             .into_iter()
             .filter(|c| c.verdict == Verdict::Fail)
@@ -79,13 +79,13 @@ mod tests {
 
     #[test]
     fn a_fresh_host_passes() {
-        assert_eq!(failed(&facts()), Vec::<String>::new());
+        assert_eq!(failed_checks(&facts()), Vec::<String>::new());
     }
 
     #[test]
-    fn each_obstacle_fails_its_own_check_with_advice() {
-        type Spoil = fn(&mut HostFacts);
-        let cases: Vec<(&str, Spoil)> = vec![
+    fn each_host_problem_fails_its_own_check_with_advice() {
+        type BreakFacts = fn(&mut HostFacts);
+        let cases: Vec<(&str, BreakFacts)> = vec![
             ("arch", |f| {
                 f.arch = None;
                 f.machine = "riscv64".into()
@@ -97,30 +97,31 @@ mod tests {
             ("etcd_running", |f| f.etcd.running = true),
             ("data_dir", |f| f.etcd.data_dir_has_member = true),
             ("port_2380", |f| f.ports_in_use = vec![PortInUse { port: 2380, process: None }]),
-            ("data_free", |f| f.data_free = Wide(1 << 20)),
-            ("bin_free", |f| f.bin_free = Wide(1 << 20)),
+            ("data_free", |f| f.data_free = JsonU64(1 << 20)),
+            ("bin_free", |f| f.bin_free = JsonU64(1 << 20)),
             ("address", |f| f.addresses.clear()),
             ("binaries", |f| f.curl = false),
         ];
-        for (name, spoil) in cases {
-            let mut spoiled = facts();
-            spoil(&mut spoiled);
-            assert_eq!(failed(&spoiled), [name]);
-            let all = install_checks(&host(), &spoiled, &params(), "10.77.0.11", &Footprint::new("/var/lib/etcd"));
-            assert!(all.iter().filter(|c| c.verdict != Verdict::Pass).all(|c| !c.advice.is_empty()));
+        for (name, break_facts) in cases {
+            let mut broken = facts();
+            break_facts(&mut broken);
+            assert_eq!(failed_checks(&broken), [name]);
+            let checks = install_checks(&host(), &broken, &params(), "10.77.0.11", &Footprint::new("/var/lib/etcd"));
+            assert!(checks.iter().filter(|c| c.verdict != Verdict::Pass).all(|c| !c.advice.is_empty()));
         }
     }
 
     #[test]
-    fn a_latency_of_another_directory_is_not_the_data_directorys() {
-        let mut f = facts();
-        f.disk = Some(DiskLatency { mean_micros: 800, max_micros: 900, writes: 50, dir: "/var/lib/etcd".into() });
+    fn warns_if_latency_was_measured_for_another_directory() {
+        let mut host_facts = facts();
+        host_facts.disk =
+            Some(DiskLatency { mean_micros: 800, max_micros: 900, writes: 50, dir: "/var/lib/etcd".into() });
         let verdict = |data_dir: &str| {
-            let all = install_checks(&host(), &f, &params(), "10.77.0.11", &Footprint::new(data_dir));
-            let mut of_disk = all.into_iter().filter(|c| c.name == "disk_latency");
-            let found = of_disk.next().map(|c| (c.verdict, c.answer)).expect("said");
-            assert_eq!(of_disk.next(), None);
-            found
+            let checks = install_checks(&host(), &host_facts, &params(), "10.77.0.11", &Footprint::new(data_dir));
+            let mut disk_checks = checks.into_iter().filter(|c| c.name == "disk_latency");
+            let result = disk_checks.next().map(|c| (c.verdict, c.message)).expect("said");
+            assert_eq!(disk_checks.next(), None);
+            result
         };
         assert_eq!(verdict("/var/lib/etcd").0, Verdict::Pass);
         let other = (Verdict::Warn, "not measured for /srv/etcd, only for /var/lib/etcd".into());
@@ -128,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn no_check_is_made_twice() {
+    fn install_check_names_are_unique() {
         let mut names: Vec<String> =
             install_checks(&host(), &facts(), &params(), "10.77.0.11", &Footprint::new("/var/lib/etcd"))
                 .into_iter()

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// A member as the rules see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct MemberState {
     /// Its id.
     pub id: MemberId,
     /// Its name, for words; empty until it starts for the first time.
@@ -23,16 +23,16 @@ pub struct Standing {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Roster {
     /// All members, silent ones too.
-    pub members: Vec<Standing>,
+    pub members: Vec<MemberState>,
     /// The leader that the healthy voters follow.
     pub leader: Option<MemberId>,
     /// Whether this etcd adds a member only while every voter is connected (before 3.5.30; CHANGELOG-3.5).
-    pub adds_need_all: bool,
+    pub add_requires_all_voters: bool,
 }
 
 /// One step that changes members, or takes one of them down for a moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum MembershipChange {
     /// A new member joins as a learner: it gets the log and no vote.
     AddLearner,
     /// A learner becomes a voter.
@@ -59,35 +59,35 @@ pub struct QuorumVerdict {
 
 impl QuorumVerdict {
     /// Both sides in words: "3 of 3 voters healthy, can lose 1; after this step 3 of 4 needed, can lose 1".
-    pub fn words(&self) -> String {
-        self.words_of("after this step")
+    pub fn summary(&self) -> String {
+        self.format_summary("after this step")
     }
 
     /// The same for a restart, which changes nothing for long.
-    pub fn words_of_restart(&self) -> String {
-        self.words_of("during the restart")
+    pub fn restart_summary(&self) -> String {
+        self.format_summary("during the restart")
     }
 
-    fn words_of(&self, then: &str) -> String {
+    fn format_summary(&self, when: &str) -> String {
         format!(
-            "{} of {} voters healthy, {}; {then} {} of {} needed, {}",
+            "{} of {} voters healthy, {}; {when} {} of {} needed, {}",
             self.now.healthy,
             self.now.voters,
-            spare(self.now),
+            describe_tolerance(self.now),
             self.after.quorum,
             self.after.voters,
-            spare(self.after)
+            describe_tolerance(self.after)
         )
     }
 
     /// Whether it is allowed and leaves nothing to spare where there was something.
-    pub fn costs_the_spare(&self) -> bool {
+    pub fn loses_fault_tolerance(&self) -> bool {
         self.refused.is_none() && self.now.can_lose() > 0 && self.after.can_lose() == 0
     }
 }
 
-fn spare(t: Tolerance) -> String {
-    match (t.has_quorum(), t.can_lose()) {
+fn describe_tolerance(tolerance: Tolerance) -> String {
+    match (tolerance.has_quorum(), tolerance.can_lose()) {
         (false, _) => "no quorum".into(),
         (true, 0) => "no fault tolerance".into(),
         (true, n) => format!("can lose {n}"),
@@ -98,68 +98,71 @@ impl Roster {
     /// The votes as observed.
     pub fn tolerance(&self) -> Tolerance {
         let voters = self.voters().count();
-        Tolerance::of(voters, self.voters().filter(|m| m.healthy).count())
+        Tolerance::new(voters, self.voters().filter(|m| m.healthy).count())
     }
 
-    fn voters(&self) -> impl Iterator<Item = &Standing> {
+    fn voters(&self) -> impl Iterator<Item = &MemberState> {
         self.members.iter().filter(|m| m.role == MemberRole::Voter)
     }
 
-    fn member(&self, id: MemberId) -> Option<&Standing> {
+    fn member(&self, id: MemberId) -> Option<&MemberState> {
         self.members.iter().find(|m| m.id == id)
     }
 
     /// Judges `change`.
-    pub fn judge(&self, change: &Change) -> QuorumVerdict {
+    pub fn evaluate(&self, change: &MembershipChange) -> QuorumVerdict {
         let now = self.tolerance();
-        let (after, refused) = match self.effect(change, now) {
-            Ok(after) if !now.has_quorum() => (after, Some(no_quorum(now))),
-            Ok(after) if !after.has_quorum() => (after, Some(self.loses_quorum(change, after))),
+        let (after, refused) = match self.tolerance_after(change, now) {
+            Ok(after) if !now.has_quorum() => (after, Some(no_quorum_message(now))),
+            Ok(after) if !after.has_quorum() => (after, Some(self.quorum_loss_message(change, after))),
             Ok(after) => (after, None),
-            Err(why) => (now, Some(why)),
+            Err(reason) => (now, Some(reason)),
         };
         QuorumVerdict { now, after, refused }
     }
 
     /// The votes after `change`, or why it makes no sense at all.
-    fn effect(&self, change: &Change, now: Tolerance) -> Result<Tolerance, String> {
+    fn tolerance_after(&self, change: &MembershipChange, now: Tolerance) -> Result<Tolerance, String> {
         match change {
-            Change::AddLearner => self.add_learner(now),
-            Change::Promote(id) => {
-                let member = self.known(*id)?;
+            MembershipChange::AddLearner => self.add_learner(now),
+            MembershipChange::Promote(id) => {
+                let member = self.require_member(*id)?;
                 if member.role != MemberRole::Learner {
-                    return Err(format!("{} is already a voter", named(member)));
+                    return Err(format!("{} is already a voter", display_name(member)));
                 }
                 if !member.healthy {
-                    return Err(format!("{} is unreachable; promoting it would reduce fault tolerance", named(member)));
+                    return Err(format!(
+                        "{} is unreachable; promoting it would reduce fault tolerance",
+                        display_name(member)
+                    ));
                 }
-                Ok(Tolerance::of(now.voters + 1, now.healthy + 1))
+                Ok(Tolerance::new(now.voters + 1, now.healthy + 1))
             }
-            Change::Remove(id) => {
-                let member = self.known(*id)?;
+            MembershipChange::Remove(id) => {
+                let member = self.require_member(*id)?;
                 match member.role {
                     MemberRole::Learner => Ok(now),
                     MemberRole::Voter if now.voters == 1 => {
                         Err("The last voter cannot be removed; uninstall the cluster instead".into())
                     }
-                    MemberRole::Voter => Ok(Tolerance::of(now.voters - 1, now.healthy - usize::from(member.healthy))),
+                    MemberRole::Voter => Ok(Tolerance::new(now.voters - 1, now.healthy - usize::from(member.healthy))),
                 }
             }
-            Change::Restart(id) => {
-                let member = self.known(*id)?;
-                let voted = member.role == MemberRole::Voter && member.healthy;
-                Ok(Tolerance::of(now.voters, now.healthy - usize::from(voted)))
+            MembershipChange::Restart(id) => {
+                let member = self.require_member(*id)?;
+                let counts_for_quorum = member.role == MemberRole::Voter && member.healthy;
+                Ok(Tolerance::new(now.voters, now.healthy - usize::from(counts_for_quorum)))
             }
-            Change::MoveLeader(id) => {
-                let member = self.known(*id)?;
+            MembershipChange::MoveLeader(id) => {
+                let member = self.require_member(*id)?;
                 if member.role != MemberRole::Voter {
-                    return Err(format!("{} is a learner; only a voter can be the leader", named(member)));
+                    return Err(format!("{} is a learner; only a voter can be the leader", display_name(member)));
                 }
                 if !member.healthy {
-                    return Err(format!("{} is unreachable, so it cannot become the leader", named(member)));
+                    return Err(format!("{} is unreachable, so it cannot become the leader", display_name(member)));
                 }
                 if self.leader == Some(*id) {
-                    return Err(format!("{} is already the leader", named(member)));
+                    return Err(format!("{} is already the leader", display_name(member)));
                 }
                 Ok(now)
             }
@@ -169,10 +172,10 @@ impl Roster {
     /// etcd takes one learner at a time (`--max-learners`), and before 3.5.30 none while a voter is down.
     fn add_learner(&self, now: Tolerance) -> Result<Tolerance, String> {
         if let Some(learner) = self.members.iter().find(|m| m.role == MemberRole::Learner) {
-            return Err(format!("{} is still a learner: promote or remove it first", named(learner)));
+            return Err(format!("{} is still a learner: promote or remove it first", display_name(learner)));
         }
-        let down: Vec<String> = self.voters().filter(|m| !m.healthy).map(named).collect();
-        if self.adds_need_all && !down.is_empty() {
+        let down: Vec<String> = self.voters().filter(|m| !m.healthy).map(display_name).collect();
+        if self.add_requires_all_voters && !down.is_empty() {
             return Err(format!(
                 "Unreachable: {}. etcd before 3.5.30 cannot add a member while a voter is down; replace the \
                  failed member instead",
@@ -182,21 +185,21 @@ impl Roster {
         Ok(now)
     }
 
-    fn known(&self, id: MemberId) -> Result<&Standing, String> {
+    fn require_member(&self, id: MemberId) -> Result<&MemberState, String> {
         self.member(id).ok_or_else(|| format!("Member {id} not found in the cluster"))
     }
 
-    fn loses_quorum(&self, change: &Change, after: Tolerance) -> String {
-        let who = |id: &MemberId| self.member(*id).map_or_else(|| id.to_string(), named);
-        let doing = match change {
-            Change::Remove(id) => format!("Removing {}", who(id)),
-            Change::Restart(id) => format!("Stopping {}", who(id)),
-            Change::Promote(id) => format!("Promoting {}", who(id)),
-            Change::AddLearner => "Adding a learner".into(),
-            Change::MoveLeader(_) => "Transferring leadership".into(),
+    fn quorum_loss_message(&self, change: &MembershipChange, after: Tolerance) -> String {
+        let name_of = |id: &MemberId| self.member(*id).map_or_else(|| id.to_string(), display_name);
+        let action = match change {
+            MembershipChange::Remove(id) => format!("Removing {}", name_of(id)),
+            MembershipChange::Restart(id) => format!("Stopping {}", name_of(id)),
+            MembershipChange::Promote(id) => format!("Promoting {}", name_of(id)),
+            MembershipChange::AddLearner => "Adding a learner".into(),
+            MembershipChange::MoveLeader(_) => "Transferring leadership".into(),
         };
         format!(
-            "{doing} would leave {} of {} voters healthy, but quorum requires {}: writes would stop",
+            "{action} would leave {} of {} voters healthy, but quorum requires {}: writes would stop",
             after.healthy, after.voters, after.quorum
         )
     }
@@ -206,33 +209,33 @@ impl Roster {
     pub fn without(&self, id: MemberId) -> Self {
         let leader = if self.leader == Some(id) { self.next_leader(id).map(|m| m.id) } else { self.leader };
         let members = self.members.iter().filter(|m| m.id != id).cloned().collect();
-        Self { members, leader, adds_need_all: self.adds_need_all }
+        Self { members, leader, add_requires_all_voters: self.add_requires_all_voters }
     }
 
     /// Whom to remove, in this order, so that `voters` stay: those that are down first, because each of them that goes
     /// makes a majority easier to have, then from the end of the names, and the leader last.
-    pub fn surplus(&self, voters: usize) -> Vec<MemberId> {
-        let mut all: Vec<&Standing> = self.voters().collect();
-        all.sort_by(|a, b| b.name.cmp(&a.name));
-        all.sort_by_key(|m| (m.healthy, self.leader == Some(m.id)));
-        all.iter().take(all.len().saturating_sub(voters)).map(|m| m.id).collect()
+    pub fn surplus_voters(&self, voters: usize) -> Vec<MemberId> {
+        let mut candidates: Vec<&MemberState> = self.voters().collect();
+        candidates.sort_by(|a, b| b.name.cmp(&a.name));
+        candidates.sort_by_key(|m| (m.healthy, self.leader == Some(m.id)));
+        candidates.iter().take(candidates.len().saturating_sub(voters)).map(|m| m.id).collect()
     }
 
     /// The voter to lead after `leaving` steps aside: healthy, and not the one that leaves; the first by name, so that
     /// a plan stays the same while nothing changes.
-    pub fn next_leader(&self, leaving: MemberId) -> Option<&Standing> {
+    pub fn next_leader(&self, leaving: MemberId) -> Option<&MemberState> {
         self.voters().filter(|m| m.healthy && m.id != leaving).min_by(|a, b| a.name.cmp(&b.name))
     }
 }
 
-fn no_quorum(now: Tolerance) -> String {
+fn no_quorum_message(now: Tolerance) -> String {
     format!(
         "The cluster has no quorum ({} of {} voters healthy, {} needed), so etcd rejects all changes",
         now.healthy, now.voters, now.quorum
     )
 }
 
-fn named(member: &Standing) -> String {
+fn display_name(member: &MemberState) -> String {
     if member.name.is_empty() { format!("member {}", member.id) } else { member.name.clone() }
 }
 
@@ -243,99 +246,106 @@ mod tests {
 
     /// Members from (votes, healthy), with ids from 1; the first healthy voter leads.
     fn roster(members: &[(bool, bool)]) -> Roster {
-        let members: Vec<Standing> = members
+        let members: Vec<MemberState> = members
             .iter()
             .zip(1..)
-            .map(|(&(votes, healthy), id)| Standing {
+            .map(|(&(is_voter, healthy), id)| MemberState {
                 id: MemberId(id),
                 name: format!("m{id}"),
-                role: if votes { MemberRole::Voter } else { MemberRole::Learner },
+                role: if is_voter { MemberRole::Voter } else { MemberRole::Learner },
                 healthy,
             })
             .collect();
         let leader = members.iter().find(|m| m.role == MemberRole::Voter && m.healthy).map(|m| m.id);
-        Roster { members, leader, adds_need_all: false }
+        Roster { members, leader, add_requires_all_voters: false }
     }
 
-    fn changes(roster: &Roster) -> Vec<Change> {
-        let each = |make: fn(MemberId) -> Change| roster.members.iter().map(move |m| make(m.id));
-        each(Change::Promote)
-            .chain(each(Change::Remove))
-            .chain(each(Change::Restart))
-            .chain(each(Change::MoveLeader))
-            .chain([Change::AddLearner, Change::Remove(MemberId(99))])
+    fn all_changes(roster: &Roster) -> Vec<MembershipChange> {
+        let each = |make: fn(MemberId) -> MembershipChange| roster.members.iter().map(move |m| make(m.id));
+        each(MembershipChange::Promote)
+            .chain(each(MembershipChange::Remove))
+            .chain(each(MembershipChange::Restart))
+            .chain(each(MembershipChange::MoveLeader))
+            .chain([MembershipChange::AddLearner, MembershipChange::Remove(MemberId(99))])
             .collect()
     }
 
     /// The members after `change`, done member by member and not by the arithmetic under test. A restarting member is
     /// down, a new learner has not started.
-    fn done(before: &Roster, change: &Change) -> Roster {
+    fn apply_change(before: &Roster, change: &MembershipChange) -> Roster {
         let mut after = before.clone();
         match change {
-            Change::AddLearner => after.members.push(Standing {
+            MembershipChange::AddLearner => after.members.push(MemberState {
                 id: MemberId(50),
                 name: String::new(),
                 role: MemberRole::Learner,
                 healthy: false,
             }),
-            Change::Promote(id) => {
+            MembershipChange::Promote(id) => {
                 after.members.iter_mut().filter(|m| m.id == *id).for_each(|m| m.role = MemberRole::Voter);
             }
-            Change::Remove(id) => after.members.retain(|m| m.id != *id),
-            Change::Restart(id) => after.members.iter_mut().filter(|m| m.id == *id).for_each(|m| m.healthy = false),
-            Change::MoveLeader(id) => after.leader = Some(*id),
+            MembershipChange::Remove(id) => after.members.retain(|m| m.id != *id),
+            MembershipChange::Restart(id) => {
+                after.members.iter_mut().filter(|m| m.id == *id).for_each(|m| m.healthy = false)
+            }
+            MembershipChange::MoveLeader(id) => after.leader = Some(*id),
         }
         after
     }
 
-    fn alive(roster: &Roster) -> (usize, usize) {
-        let voters: Vec<&Standing> = roster.members.iter().filter(|m| m.role == MemberRole::Voter).collect();
+    fn voter_counts(roster: &Roster) -> (usize, usize) {
+        let voters: Vec<&MemberState> = roster.members.iter().filter(|m| m.role == MemberRole::Voter).collect();
         (voters.iter().filter(|m| m.healthy).count(), voters.len())
     }
 
-    fn keeps_the_promise(before: &Roster) {
-        for change in changes(before) {
-            let ruling = before.judge(&change);
-            let ((healthy, voters), (left, of)) = (alive(before), alive(&done(before, &change)));
-            assert_eq!((ruling.now.healthy, ruling.now.voters), (healthy, voters));
-            if ruling.refused.is_none() {
+    fn assert_allowed_changes_keep_quorum(before: &Roster) {
+        for change in all_changes(before) {
+            let verdict = before.evaluate(&change);
+            let ((healthy, voters), (healthy_after, voters_after)) =
+                (voter_counts(before), voter_counts(&apply_change(before, &change)));
+            assert_eq!((verdict.now.healthy, verdict.now.voters), (healthy, voters));
+            if verdict.refused.is_none() {
                 assert!(2 * healthy > voters, "{change:?} was allowed without quorum: {before:?}");
-                assert!(2 * left > of, "{change:?} took quorum away: {before:?}");
-                assert_eq!((ruling.after.healthy, ruling.after.voters), (left, of), "{change:?} of {before:?}");
+                assert!(2 * healthy_after > voters_after, "{change:?} took quorum away: {before:?}");
+                assert_eq!(
+                    (verdict.after.healthy, verdict.after.voters),
+                    (healthy_after, voters_after),
+                    "{change:?} of {before:?}"
+                );
             }
         }
     }
 
     #[test]
-    fn no_allowed_step_takes_quorum_from_any_cluster_of_up_to_five() {
+    fn allowed_changes_keep_quorum_for_all_clusters_up_to_five() {
         let kinds = [(true, true), (true, false), (false, true), (false, false)];
         let mut clusters: Vec<Vec<(bool, bool)>> = vec![Vec::new()];
         for _ in 0..5 {
             clusters = clusters.into_iter().flat_map(|c| kinds.map(|k| [c.clone(), vec![k]].concat())).collect();
-            clusters.iter().for_each(|c| keeps_the_promise(&roster(c)));
+            clusters.iter().for_each(|c| assert_allowed_changes_keep_quorum(&roster(c)));
         }
         assert_eq!(clusters.len(), 1024);
     }
 
     proptest! {
         #[test]
-        fn no_allowed_step_takes_quorum_from_any_cluster_of_up_to_nine(
+        fn allowed_changes_keep_quorum_for_random_clusters_up_to_nine(
             members in proptest::collection::vec((any::<bool>(), any::<bool>()), 0..=9),
         ) {
-            keeps_the_promise(&roster(&members));
+            assert_allowed_changes_keep_quorum(&roster(&members));
         }
 
         /// The other half of the rule: what is safe is not refused.
         #[test]
-        fn a_down_voter_and_a_spare_healthy_one_may_always_go(
+        fn safe_voter_removals_are_allowed(
             members in proptest::collection::vec((any::<bool>(), any::<bool>()), 1..=9),
         ) {
             let before = roster(&members);
-            let (healthy, voters) = alive(&before);
+            let (healthy, voters) = voter_counts(&before);
             prop_assume!(2 * healthy > voters && voters > 1);
             for member in before.members.iter().filter(|m| m.role == MemberRole::Voter) {
                 let safe = !member.healthy || 2 * (healthy - 1) > voters - 1;
-                prop_assert_eq!(before.judge(&Change::Remove(member.id)).refused.is_none(), safe);
+                prop_assert_eq!(before.evaluate(&MembershipChange::Remove(member.id)).refused.is_none(), safe);
             }
         }
     }
@@ -343,21 +353,21 @@ mod tests {
     proptest! {
         /// Shrinking in that order is never refused half-way, and never leaves less to spare than any other order would.
         #[test]
-        fn surplus_voters_may_go_one_after_another(
-            healthy in proptest::collection::vec(any::<bool>(), 2..=9), stay in any::<usize>(),
+        fn surplus_voters_can_be_removed_in_order(
+            healthy in proptest::collection::vec(any::<bool>(), 2..=9), seed in any::<usize>(),
         ) {
-            let all = healthy.len();
-            let voters = 1 + stay % (all - 1);
+            let total = healthy.len();
+            let voters = 1 + seed % (total - 1);
             // As many more as a majority wants are up.
             let mut members: Vec<(bool, bool)> = healthy.into_iter().map(|up| (true, up)).collect();
-            members.iter_mut().take(all / 2 + 1).for_each(|m| m.1 = true);
+            members.iter_mut().take(total / 2 + 1).for_each(|m| m.1 = true);
             let mut roster = roster(&members);
-            let surplus = roster.surplus(voters);
-            prop_assert_eq!(surplus.len(), all - voters);
+            let surplus = roster.surplus_voters(voters);
+            prop_assert_eq!(surplus.len(), total - voters);
             for id in surplus {
-                let down_first = roster.voters().all(|m| m.healthy) || !roster.known(id).expect("known").healthy;
+                let down_first = roster.voters().all(|m| m.healthy) || !roster.require_member(id).expect("known").healthy;
                 prop_assert!(down_first);
-                prop_assert_eq!(roster.judge(&Change::Remove(id)).refused, None);
+                prop_assert_eq!(roster.evaluate(&MembershipChange::Remove(id)).refused, None);
                 roster = roster.without(id);
             }
             prop_assert_eq!(roster.tolerance().voters, voters);
@@ -369,60 +379,79 @@ mod tests {
     const LEARNER: (bool, bool) = (false, true);
 
     #[test]
-    fn a_healthy_voter_stays_when_one_is_down_and_the_down_one_may_go() {
+    fn with_one_voter_down_only_that_voter_can_be_removed() {
         let two_of_three = roster(&[UP, UP, DOWN]);
-        let refused = two_of_three.judge(&Change::Remove(MemberId(1))).refused.expect("refused");
+        let refused = two_of_three.evaluate(&MembershipChange::Remove(MemberId(1))).refused.expect("refused");
         assert_eq!(refused, "Removing m1 would leave 1 of 2 voters healthy, but quorum requires 2: writes would stop");
-        let ruling = two_of_three.judge(&Change::Remove(MemberId(3)));
-        assert_eq!(ruling.refused, None);
+        let verdict = two_of_three.evaluate(&MembershipChange::Remove(MemberId(3)));
+        assert_eq!(verdict.refused, None);
         assert_eq!(
-            ruling.words(),
+            verdict.summary(),
             "2 of 3 voters healthy, no fault tolerance; after this step 2 of 2 needed, no fault tolerance"
         );
     }
 
     #[test]
-    fn without_quorum_nothing_is_allowed_and_the_reason_says_so() {
-        let ruling = roster(&[UP, DOWN, DOWN]).judge(&Change::Remove(MemberId(3)));
+    fn changes_are_refused_without_quorum() {
+        let verdict = roster(&[UP, DOWN, DOWN]).evaluate(&MembershipChange::Remove(MemberId(3)));
         assert!(
-            ruling.refused.expect("refused").starts_with("The cluster has no quorum (1 of 3 voters healthy, 2 needed)")
+            verdict
+                .refused
+                .expect("refused")
+                .starts_with("The cluster has no quorum (1 of 3 voters healthy, 2 needed)")
         );
     }
 
     #[test]
-    fn one_learner_at_a_time_and_before_3_5_30_none_while_a_voter_is_down() {
-        assert!(roster(&[UP, LEARNER]).judge(&Change::AddLearner).refused.expect("refused").contains("m2"));
+    fn one_learner_at_a_time_and_none_before_3_5_30_if_a_voter_is_down() {
+        assert!(
+            roster(&[UP, LEARNER]).evaluate(&MembershipChange::AddLearner).refused.expect("refused").contains("m2")
+        );
         let mut down = roster(&[UP, UP, DOWN]);
-        assert_eq!(down.judge(&Change::AddLearner).refused, None);
-        down.adds_need_all = true;
-        assert!(down.judge(&Change::AddLearner).refused.expect("refused").contains("replace the failed member"));
+        assert_eq!(down.evaluate(&MembershipChange::AddLearner).refused, None);
+        down.add_requires_all_voters = true;
+        assert!(
+            down.evaluate(&MembershipChange::AddLearner)
+                .refused
+                .expect("refused")
+                .contains("replace the failed member")
+        );
     }
 
     #[test]
-    fn a_promotion_to_an_even_count_costs_nothing_but_says_what_is_needed() {
-        let ruling = roster(&[UP, UP, UP, LEARNER]).judge(&Change::Promote(MemberId(4)));
-        assert_eq!(ruling.words(), "3 of 3 voters healthy, can lose 1; after this step 3 of 4 needed, can lose 1");
-        assert!(!ruling.costs_the_spare());
-        assert!(roster(&[UP, UP, UP]).judge(&Change::Remove(MemberId(1))).costs_the_spare());
-        let restart = roster(&[UP, UP, UP]).judge(&Change::Restart(MemberId(1))).words_of_restart();
+    fn verdict_describes_promotion_removal_and_restart() {
+        let verdict = roster(&[UP, UP, UP, LEARNER]).evaluate(&MembershipChange::Promote(MemberId(4)));
+        assert_eq!(verdict.summary(), "3 of 3 voters healthy, can lose 1; after this step 3 of 4 needed, can lose 1");
+        assert!(!verdict.loses_fault_tolerance());
+        assert!(roster(&[UP, UP, UP]).evaluate(&MembershipChange::Remove(MemberId(1))).loses_fault_tolerance());
+        let restart = roster(&[UP, UP, UP]).evaluate(&MembershipChange::Restart(MemberId(1))).restart_summary();
         assert_eq!(restart, "3 of 3 voters healthy, can lose 1; during the restart 2 of 3 needed, no fault tolerance");
-        assert!(roster(&[UP, (false, false)]).judge(&Change::Promote(MemberId(2))).refused.is_some());
-        assert!(roster(&[UP, UP]).judge(&Change::Promote(MemberId(2))).refused.is_some(), "it votes already");
+        assert!(roster(&[UP, (false, false)]).evaluate(&MembershipChange::Promote(MemberId(2))).refused.is_some());
+        assert!(
+            roster(&[UP, UP]).evaluate(&MembershipChange::Promote(MemberId(2))).refused.is_some(),
+            "it votes already"
+        );
     }
 
     #[test]
-    fn the_last_voter_stays_and_a_learner_always_may_go() {
-        assert!(roster(&[UP]).judge(&Change::Remove(MemberId(1))).refused.expect("refused").contains("uninstall"));
-        assert_eq!(roster(&[UP, (false, false)]).judge(&Change::Remove(MemberId(2))).refused, None);
+    fn last_voter_cannot_be_removed_but_a_learner_can() {
+        assert!(
+            roster(&[UP])
+                .evaluate(&MembershipChange::Remove(MemberId(1)))
+                .refused
+                .expect("refused")
+                .contains("uninstall")
+        );
+        assert_eq!(roster(&[UP, (false, false)]).evaluate(&MembershipChange::Remove(MemberId(2))).refused, None);
     }
 
     #[test]
-    fn the_lead_goes_to_a_healthy_voter_that_stays() {
+    fn leadership_transfers_only_to_another_healthy_voter() {
         let cluster = roster(&[UP, DOWN, UP, LEARNER]);
         assert_eq!(cluster.next_leader(MemberId(1)).map(|m| m.id), Some(MemberId(3)));
-        assert_eq!(cluster.judge(&Change::MoveLeader(MemberId(3))).refused, None);
+        assert_eq!(cluster.evaluate(&MembershipChange::MoveLeader(MemberId(3))).refused, None);
         for bad in [1, 2, 4] {
-            assert!(cluster.judge(&Change::MoveLeader(MemberId(bad))).refused.is_some(), "{bad}");
+            assert!(cluster.evaluate(&MembershipChange::MoveLeader(MemberId(bad))).refused.is_some(), "{bad}");
         }
     }
 }

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_the_same_as_text() {
+    fn snapshot_cursor_round_trips() {
         let cursor = SnapshotCursor { at: Timestamp(-5), id: SnapshotId::from_random([3; 10]) };
         assert_eq!(cursor.to_string().parse(), Ok(cursor));
         for bad in ["", "5", "_sn-a", "5_c-a", "x_sn-a"] {

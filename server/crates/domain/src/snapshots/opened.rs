@@ -3,9 +3,9 @@
 
 use crate::{
     ids::{ClusterId, SnapshotId},
+    json_u64::JsonU64,
     keys::Key,
     time::Timestamp,
-    wide::Wide,
 };
 use serde::{Deserialize, Serialize};
 
@@ -41,11 +41,11 @@ pub struct OpenedSnapshot {
     /// Phase.
     pub phase: OpeningPhase,
     /// Bytes transferred to the console's machine.
-    pub bytes: Wide,
+    pub bytes: JsonU64,
     /// Total size in bytes.
-    pub expected: Wide,
+    pub expected: JsonU64,
     /// The snapshot's revision; null until it is open.
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
     /// Why the snapshot could not be opened; otherwise empty.
     pub problem: String,
     /// When opening started.
@@ -60,7 +60,8 @@ pub struct OpenedSnapshot {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub struct TakeKeys {
+#[cfg_attr(feature = "openapi", schema(as = TakeKeys))]
+pub struct ExtractKeysRequest {
     /// Destination cluster.
     pub cluster: ClusterId,
     /// Key prefix.

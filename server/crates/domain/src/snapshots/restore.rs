@@ -3,7 +3,7 @@
 use crate::{
     ids::{ClusterId, HostId, SnapshotId},
     install::InstallParams,
-    wide::Wide,
+    json_u64::JsonU64,
 };
 use serde::{Deserialize, Serialize};
 
@@ -13,35 +13,38 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "by", deny_unknown_fields)]
-pub enum Bump {
+#[cfg_attr(feature = "openapi", schema(as = Bump))]
+pub enum RevisionBump {
     /// Calculated from the revisions that the console observed, with a safety margin. The plan fills in the number.
-    Reckoned,
+    #[serde(rename = "reckoned")]
+    Calculated,
     /// A fixed number of revisions.
     Revisions {
         /// Number of revisions to add.
-        number: Wide,
+        number: JsonU64,
     },
     /// No revision bump. For clusters without watchers.
-    Not,
+    #[serde(rename = "not")]
+    Disabled,
 }
 
 /// The most that revisions are raised by: etcd's are signed numbers of 64 bits, and some room must be left.
-const MOST: u64 = i64::MAX.unsigned_abs() / 2;
-impl Bump {
+const MAX_BUMP: u64 = i64::MAX.unsigned_abs() / 2;
+impl RevisionBump {
     /// How many revisions are added; none if none are.
-    pub fn number(self) -> Option<Wide> {
+    pub fn number(self) -> Option<JsonU64> {
         match self {
             Self::Revisions { number } => Some(number),
-            Self::Reckoned | Self::Not => None,
+            Self::Calculated | Self::Disabled => None,
         }
     }
 
     /// Why it cannot be done, in words; none if it can.
-    pub fn refused(self) -> Option<String> {
+    pub fn validation_error(self) -> Option<String> {
         let number = self.number()?.0;
         match number {
             0 => Some("Enter a number of revisions, or select no revision bump".into()),
-            n if n > MOST => Some(format!("Use at most {MOST}")),
+            n if n > MAX_BUMP => Some(format!("Use at most {MAX_BUMP}")),
             _ => None,
         }
     }
@@ -57,8 +60,8 @@ pub struct RestoreInPlaceParams {
     /// The snapshot to restore on all members.
     pub snapshot: SnapshotId,
     /// Revision bump.
-    #[serde(default = "reckoned")]
-    pub bump: Bump,
+    #[serde(default = "calculated_bump")]
+    pub bump: RevisionBump,
     /// The new `initial-cluster-token`, also used to name the data that is moved aside; generated if empty.
     #[serde(default)]
     pub token: String,
@@ -68,12 +71,14 @@ pub struct RestoreInPlaceParams {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub struct ReturnParams {
+#[cfg_attr(feature = "openapi", schema(as = ReturnParams))]
+pub struct RevertRestoreParams {
     /// The cluster.
     pub cluster: ClusterId,
     /// The token of the restore to revert; defaults to the cluster's current token if empty.
     #[serde(default)]
-    pub restored: String,
+    #[serde(rename = "restored")]
+    pub restore_token: String,
     /// Unique name for the data that this operation moves aside; generated if empty.
     #[serde(default)]
     pub token: String,
@@ -87,8 +92,8 @@ pub struct RestoreNewParams {
     /// The snapshot to restore on all members.
     pub snapshot: SnapshotId,
     /// Revision bump. A new cluster needs one only if existing clients will switch to it.
-    #[serde(default = "not")]
-    pub bump: Bump,
+    #[serde(default = "no_bump")]
+    pub bump: RevisionBump,
     /// The cluster to install.
     pub install: InstallParams,
 }
@@ -97,7 +102,8 @@ pub struct RestoreNewParams {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "from", deny_unknown_fields)]
-pub enum RescueWay {
+#[cfg_attr(feature = "openapi", schema(as = RescueWay))]
+pub enum RecoverySource {
     /// The database and WAL of the most up-to-date surviving member. A temporary etcd opens a copy of them.
     Survivor {
         /// The surviving member's host.
@@ -124,27 +130,29 @@ pub struct RescueParams {
     pub cluster: ClusterId,
     /// Recovery source; null selects the source with the least data loss.
     #[serde(default)]
-    pub way: Option<RescueWay>,
+    #[serde(rename = "way")]
+    pub source: Option<RecoverySource>,
     /// Unreachable hosts that the user declares powered off or isolated from the others.
     #[serde(default)]
     pub unfenced: Vec<HostId>,
     /// Reachable hosts to exclude because their data disk is missing.
     #[serde(default)]
-    pub left_out: Vec<HostId>,
+    #[serde(rename = "left_out")]
+    pub excluded: Vec<HostId>,
     /// Revision bump.
-    #[serde(default = "reckoned")]
-    pub bump: Bump,
+    #[serde(default = "calculated_bump")]
+    pub bump: RevisionBump,
     /// The new `initial-cluster-token`, also used to name the data that is moved aside; generated if empty.
     #[serde(default)]
     pub token: String,
 }
 
-fn reckoned() -> Bump {
-    Bump::Reckoned
+fn calculated_bump() -> RevisionBump {
+    RevisionBump::Calculated
 }
 
-fn not() -> Bump {
-    Bump::Not
+fn no_bump() -> RevisionBump {
+    RevisionBump::Disabled
 }
 
 #[cfg(test)]
@@ -152,10 +160,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn none_and_too_many_are_refused() {
-        let by = |number| Bump::Revisions { number: Wide(number) };
-        assert!(by(0).refused().is_some() && by(u64::MAX).refused().is_some());
-        assert_eq!((by(1).refused(), Bump::Not.refused(), Bump::Reckoned.refused()), (None, None, None));
-        assert_eq!((by(7).number(), Bump::Not.number()), (Some(Wide(7)), None));
+    fn rejects_a_zero_or_too_large_bump() {
+        let fixed = |number| RevisionBump::Revisions { number: JsonU64(number) };
+        assert!(fixed(0).validation_error().is_some() && fixed(u64::MAX).validation_error().is_some());
+        assert_eq!(
+            (
+                fixed(1).validation_error(),
+                RevisionBump::Disabled.validation_error(),
+                RevisionBump::Calculated.validation_error()
+            ),
+            (None, None, None)
+        );
+        assert_eq!((fixed(7).number(), RevisionBump::Disabled.number()), (Some(JsonU64(7)), None));
     }
 }

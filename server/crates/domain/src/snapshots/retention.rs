@@ -31,7 +31,7 @@ impl Default for Retention {
 
 /// What retention looks at.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Kept {
+pub struct RetentionCandidate {
     /// The snapshot.
     pub id: SnapshotId,
     /// When it was begun.
@@ -40,51 +40,51 @@ pub struct Kept {
     pub protected: bool,
 }
 
-const DAY: i64 = 86_400_000;
+const DAY_MILLIS: i64 = 86_400_000;
 /// 1970-01-01 was a Thursday: three days after a Monday.
-const MONDAY: i64 = 3 * DAY;
+const WEEK_OFFSET_MILLIS: i64 = 3 * DAY_MILLIS;
 
 /// Which period a moment is in.
 type Period = fn(Timestamp) -> i64;
 
 impl Retention {
     /// Which of these good snapshots go at `now`; their order does not matter.
-    pub fn drops(&self, snapshots: &[Kept], now: Timestamp) -> Vec<SnapshotId> {
-        let mut newest: Vec<&Kept> = snapshots.iter().collect();
-        newest.sort_by_key(|kept| std::cmp::Reverse((kept.at, kept.id.clone())));
-        let mut wanted = vec![false; newest.len()];
+    pub fn expired(&self, snapshots: &[RetentionCandidate], now: Timestamp) -> Vec<SnapshotId> {
+        let mut newest_first: Vec<&RetentionCandidate> = snapshots.iter().collect();
+        newest_first.sort_by_key(|snapshot| std::cmp::Reverse((snapshot.at, snapshot.id.clone())));
+        let mut keep = vec![false; newest_first.len()];
         let rules: [(u32, Period); 5] = [
             (self.last, |at| at.0),
             (self.hourly, |at| at.0.div_euclid(3_600_000)),
-            (self.daily, |at| at.0.div_euclid(DAY)),
-            (self.weekly, |at| (at.0 + MONDAY).div_euclid(7 * DAY)),
-            (self.monthly, month),
+            (self.daily, |at| at.0.div_euclid(DAY_MILLIS)),
+            (self.weekly, |at| (at.0 + WEEK_OFFSET_MILLIS).div_euclid(7 * DAY_MILLIS)),
+            (self.monthly, month_number),
         ];
-        for (many, period) in rules {
-            let (mut left, mut before) = (many, None);
-            for (kept, wanted) in newest.iter().zip(&mut wanted) {
-                let of = period(kept.at);
-                if left > 0 && before != Some(of) {
-                    before = Some(of);
-                    left -= 1;
-                    *wanted = true;
+        for (count, period) in rules {
+            let (mut remaining, mut previous_period) = (count, None);
+            for (snapshot, keep) in newest_first.iter().zip(&mut keep) {
+                let current_period = period(snapshot.at);
+                if remaining > 0 && previous_period != Some(current_period) {
+                    previous_period = Some(current_period);
+                    remaining -= 1;
+                    *keep = true;
                 }
             }
         }
         let too_old =
-            |at: Timestamp| self.max_age_days.is_some_and(|days| now.since(at) > u64::from(days) * DAY as u64);
-        newest
+            |at: Timestamp| self.max_age_days.is_some_and(|days| now.since(at) > u64::from(days) * DAY_MILLIS as u64);
+        newest_first
             .iter()
-            .zip(wanted)
+            .zip(keep)
             .enumerate()
-            .filter(|(place, (kept, wanted))| *place > 0 && !kept.protected && (!wanted || too_old(kept.at)))
-            .map(|(_, (kept, _))| kept.id.clone())
+            .filter(|(index, (snapshot, keep))| *index > 0 && !snapshot.protected && (!keep || too_old(snapshot.at)))
+            .map(|(_, (snapshot, _))| snapshot.id.clone())
             .collect()
     }
 }
 
 /// Months since year 0.
-fn month(at: Timestamp) -> i64 {
+fn month_number(at: Timestamp) -> i64 {
     let text = at.to_rfc3339();
     let mut parts = text.split('-').map(|part| part.parse::<i64>().unwrap_or_default());
     parts.next().unwrap_or_default() * 12 + parts.next().unwrap_or_default()
@@ -99,58 +99,59 @@ mod tests {
     /// 2026-11-23 00:00 UTC, a Monday.
     const START: i64 = 1_795_392_000_000;
 
-    fn kept(number: u8, at: i64) -> Kept {
-        Kept { id: SnapshotId::from_random([number; 10]), at: Timestamp(at), protected: false }
+    fn candidate(number: u8, at: i64) -> RetentionCandidate {
+        RetentionCandidate { id: SnapshotId::from_random([number; 10]), at: Timestamp(at), protected: false }
     }
 
-    const NONE: Retention = Retention { last: 0, hourly: 0, daily: 0, weekly: 0, monthly: 0, max_age_days: None };
+    const KEEP_NONE: Retention = Retention { last: 0, hourly: 0, daily: 0, weekly: 0, monthly: 0, max_age_days: None };
 
-    fn left(rule: Retention, all: &[Kept], now: i64) -> Vec<usize> {
-        let drops = rule.drops(all, Timestamp(now));
-        (0..all.len()).filter(|i| !drops.contains(&all[*i].id)).collect()
+    fn retained(policy: Retention, snapshots: &[RetentionCandidate], now: i64) -> Vec<usize> {
+        let expired = policy.expired(snapshots, Timestamp(now));
+        (0..snapshots.len()).filter(|i| !expired.contains(&snapshots[*i].id)).collect()
     }
 
     #[test]
-    fn the_newest_of_each_period_stays() {
+    fn retention_keeps_the_newest_snapshot_of_each_period() {
         assert_eq!(Timestamp(START).to_utc_text(), "2026-11-23 00:00:00 UTC");
         // Every six hours for four days, oldest first.
-        let all: Vec<Kept> = (0..16).map(|i| kept(i, START + i64::from(i) * 6 * HOUR)).collect();
-        let now = START + 4 * DAY;
-        assert_eq!(left(Retention { last: 3, ..NONE }, &all, now), [13, 14, 15]);
-        assert_eq!(left(Retention { daily: 2, ..NONE }, &all, now), [11, 15]);
-        assert_eq!(left(Retention { daily: 2, last: 2, ..NONE }, &all, now), [11, 14, 15]);
-        assert_eq!(left(Retention { weekly: 5, ..NONE }, &all, now), [15]);
-        assert_eq!(left(NONE, &all, now), [15], "the newest stays whatever the rules say");
-        let aged = Retention { last: 16, max_age_days: Some(1), ..NONE };
-        assert_eq!(left(aged, &all, now), [12, 13, 14, 15]);
+        let snapshots: Vec<RetentionCandidate> =
+            (0..16).map(|i| candidate(i, START + i64::from(i) * 6 * HOUR)).collect();
+        let now = START + 4 * DAY_MILLIS;
+        assert_eq!(retained(Retention { last: 3, ..KEEP_NONE }, &snapshots, now), [13, 14, 15]);
+        assert_eq!(retained(Retention { daily: 2, ..KEEP_NONE }, &snapshots, now), [11, 15]);
+        assert_eq!(retained(Retention { daily: 2, last: 2, ..KEEP_NONE }, &snapshots, now), [11, 14, 15]);
+        assert_eq!(retained(Retention { weekly: 5, ..KEEP_NONE }, &snapshots, now), [15]);
+        assert_eq!(retained(KEEP_NONE, &snapshots, now), [15], "the newest stays whatever the rules say");
+        let aged = Retention { last: 16, max_age_days: Some(1), ..KEEP_NONE };
+        assert_eq!(retained(aged, &snapshots, now), [12, 13, 14, 15]);
     }
 
     #[test]
-    fn weeks_begin_on_monday_and_months_on_the_first() {
-        let sunday = kept(1, START - HOUR);
-        let monday = kept(2, START);
-        let weekly = Retention { weekly: 2, ..NONE };
-        assert_eq!(left(weekly, &[sunday.clone(), monday.clone()], START), [0, 1]);
-        let october = kept(3, START - 30 * DAY);
-        assert_eq!(left(Retention { monthly: 2, ..NONE }, &[sunday, monday, october], START), [1, 2]);
+    fn retention_weeks_start_on_monday_and_months_on_the_first() {
+        let sunday = candidate(1, START - HOUR);
+        let monday = candidate(2, START);
+        let weekly = Retention { weekly: 2, ..KEEP_NONE };
+        assert_eq!(retained(weekly, &[sunday.clone(), monday.clone()], START), [0, 1]);
+        let october = candidate(3, START - 30 * DAY_MILLIS);
+        assert_eq!(retained(Retention { monthly: 2, ..KEEP_NONE }, &[sunday, monday, october], START), [1, 2]);
     }
 
     proptest! {
         #[test]
-        fn protected_ones_and_the_newest_never_go_and_more_is_never_kept_less(
+        fn retention_keeps_protected_and_newest_and_is_monotonic(
             times in proptest::collection::vec((0_i64..10_000, any::<bool>()), 1..40), last in 0_u32..5, daily in 0_u32..5,
         ) {
-            let all: Vec<Kept> = times.iter().enumerate().map(|(i, (hours, protected))| Kept {
-                protected: *protected, ..kept(u8::try_from(i).expect("few"), hours * HOUR)
+            let snapshots: Vec<RetentionCandidate> = times.iter().enumerate().map(|(i, (hours, protected))| RetentionCandidate {
+                protected: *protected, ..candidate(u8::try_from(i).expect("few"), hours * HOUR)
             }).collect();
             let now = Timestamp(10_000 * HOUR);
-            let few = Retention { last, daily, ..NONE };
-            let drops = few.drops(&all, now);
-            let newest = all.iter().max_by_key(|kept| (kept.at, kept.id.clone())).expect("one");
-            prop_assert!(!drops.contains(&newest.id));
-            prop_assert!(all.iter().all(|kept| !kept.protected || !drops.contains(&kept.id)));
-            let more = Retention { last: last + 1, daily: daily + 1, ..NONE }.drops(&all, now);
-            prop_assert!(more.iter().all(|id| drops.contains(id)));
+            let policy = Retention { last, daily, ..KEEP_NONE };
+            let expired = policy.expired(&snapshots, now);
+            let newest = snapshots.iter().max_by_key(|snapshot| (snapshot.at, snapshot.id.clone())).expect("one");
+            prop_assert!(!expired.contains(&newest.id));
+            prop_assert!(snapshots.iter().all(|snapshot| !snapshot.protected || !expired.contains(&snapshot.id)));
+            let expired_with_larger_policy = Retention { last: last + 1, daily: daily + 1, ..KEEP_NONE }.expired(&snapshots, now);
+            prop_assert!(expired_with_larger_policy.iter().all(|id| expired.contains(id)));
         }
     }
 }

@@ -43,7 +43,8 @@ pub struct Schedule {
     /// The cluster.
     pub cluster: ClusterId,
     /// Schedule settings.
-    pub given: NewSchedule,
+    #[serde(rename = "given")]
+    pub settings: NewSchedule,
     /// Creation time.
     pub at: Timestamp,
     /// Time of the next run, without jitter; null if disabled.
@@ -55,7 +56,8 @@ pub struct Schedule {
     /// Restore drills cannot run, because the backup storage is encrypted and the console has no identity to decrypt
     /// it.
     #[serde(default)]
-    pub drills_off: bool,
+    #[serde(rename = "drills_off")]
+    pub drills_disabled: bool,
 }
 
 /// An upcoming run of a cron expression.

@@ -1,33 +1,37 @@
 //! What is left of a cluster that lost its quorum, which of it knows most, and whether a majority can come back without a rescue.
 //! Invariant: pure; data that could not be read is never taken for none. What each way out would lose is reckoned in `ways`.
 
-use super::RescueWay;
+use super::RecoverySource;
 use crate::{
     ids::{ClusterId, HostId},
+    json_u64::JsonU64,
     quorum::quorum,
-    wide::Wide,
 };
 use serde::{Deserialize, Serialize};
 
-mod ways;
+mod recovery_options;
 
-pub use ways::ways_out;
+pub use recovery_options::recovery_options;
 
 /// The state of a member in a cluster without quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum Presence {
+#[cfg_attr(feature = "openapi", schema(as = Presence))]
+pub enum SurvivorState {
     /// etcd is running and waiting for peers.
-    Runs,
+    #[serde(rename = "runs")]
+    Running,
     /// The host is reachable, and etcd is stopped but can be started.
     Stopped,
     /// etcd was started and exited.
-    Fails,
+    #[serde(rename = "fails")]
+    Failed,
     /// The host is reachable but has no etcd unit.
     Absent,
     /// The host is unreachable.
-    Silent,
+    #[serde(rename = "silent")]
+    Unreachable,
     /// The member's host is unknown.
     Unknown,
     /// The host is reachable, but an unfinished operation prevents etcd from starting.
@@ -39,21 +43,24 @@ pub enum Presence {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LogPosition {
     /// Raft term. Terms are compared first: a shorter log with a higher term is more recent.
-    pub term: Wide,
+    pub term: JsonU64,
     /// Raft index.
-    pub index: Wide,
+    pub index: JsonU64,
 }
 
 /// The state of the end of a WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum LogEnd {
+#[cfg_attr(feature = "openapi", schema(as = LogEnd))]
+pub enum WalState {
     /// The WAL ends with a complete record.
-    Whole,
+    #[serde(rename = "whole")]
+    Intact,
     /// The WAL ends with a partial, uncommitted record, for example after a power failure. etcd repairs this
     /// automatically.
-    Cut,
+    #[serde(rename = "cut")]
+    PartialRecord,
     /// The WAL is corrupt, and etcd rejects it.
     Damaged,
 }
@@ -61,19 +68,20 @@ pub enum LogEnd {
 /// The state of a surviving member's data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Remains {
+#[cfg_attr(feature = "openapi", schema(as = Remains))]
+pub struct SurvivingData {
     /// The last WAL entry, or the Raft snapshot that the WAL starts with.
     pub last: Option<LogPosition>,
     /// Commit index.
-    pub commit: Option<Wide>,
+    pub commit: Option<JsonU64>,
     /// State of the end of the WAL.
-    pub log_end: LogEnd,
+    pub log_end: WalState,
     /// The WAL error; empty if there is none.
     pub log_problem: String,
     /// Applied (consistent) index of the database; null if the database was not read.
-    pub consistent_index: Option<Wide>,
+    pub consistent_index: Option<JsonU64>,
     /// The latest revision in the database.
-    pub revision: Option<Wide>,
+    pub revision: Option<JsonU64>,
     /// etcd's cluster ID in hex from the WAL; empty if absent. Each restore creates a new cluster ID.
     #[serde(default)]
     pub etcd_cluster: String,
@@ -83,30 +91,30 @@ pub struct Remains {
     #[serde(default)]
     pub alarms: Vec<String>,
     /// Database file size in bytes.
-    pub db_bytes: Wide,
+    pub db_bytes: JsonU64,
     /// Total size in bytes of the database, Raft snapshots and WAL.
-    pub bytes: Wide,
+    pub bytes: JsonU64,
 }
 
-impl Remains {
+impl SurvivingData {
     /// Whether an etcd can open it, log and all.
-    pub fn opens(&self) -> bool {
-        self.log_end != LogEnd::Damaged && self.last.is_some() && self.db_problem.is_empty()
+    pub fn is_usable(&self) -> bool {
+        self.log_end != WalState::Damaged && self.last.is_some() && self.db_problem.is_empty()
     }
 
     /// The highest index known to be committed. etcd records the commit index lazily, so the database can be ahead of it.
-    pub fn committed(&self) -> Option<Wide> {
+    pub fn committed(&self) -> Option<JsonU64> {
         self.commit.max(self.consistent_index)
     }
 
     /// About the revision that it reaches with its log; never less than that, because no entry of the log makes more than one.
-    pub fn reaches(&self) -> Option<Wide> {
-        let known = self.commit.or(self.last.map(|last| last.index));
-        let ahead = match (known, self.consistent_index) {
-            (Some(known), Some(has)) => known.0.saturating_sub(has.0),
+    pub fn estimated_revision(&self) -> Option<JsonU64> {
+        let last_index = self.commit.or(self.last.map(|last| last.index));
+        let unapplied = match (last_index, self.consistent_index) {
+            (Some(last_index), Some(applied)) => last_index.0.saturating_sub(applied.0),
             _ => 0,
         };
-        self.revision.map(|revision| Wide(revision.0.saturating_add(ahead)))
+        self.revision.map(|revision| JsonU64(revision.0.saturating_add(unapplied)))
     }
 }
 
@@ -121,14 +129,17 @@ pub struct Survivor {
     /// Host name, or the member's name if the host is unknown.
     pub host_name: String,
     /// Member state.
-    pub presence: Presence,
+    #[serde(rename = "presence")]
+    pub state: SurvivorState,
     /// State of the data directory; null if there is no data or it could not be read (see `problem`).
-    pub remains: Option<Remains>,
+    #[serde(rename = "remains")]
+    pub data: Option<SurvivingData>,
     /// Why the host was unreachable or its data could not be read; empty on success.
     pub problem: String,
     /// Path of data that an operation moved aside; set only if the data directory has no data.
     #[serde(default)]
-    pub aside: String,
+    #[serde(rename = "aside")]
+    pub moved_data_path: String,
     /// A required mount point at or above the data directory that is not mounted; empty if there is none.
     #[serde(default)]
     pub unmounted: String,
@@ -140,52 +151,61 @@ pub struct Survivor {
 
 impl Survivor {
     /// Whether the console is on its host.
-    pub fn reached(&self) -> bool {
-        !matches!(self.presence, Presence::Silent | Presence::Unknown)
+    pub fn is_reachable(&self) -> bool {
+        !matches!(self.state, SurvivorState::Unreachable | SurvivorState::Unknown)
     }
 
     /// Why its data could not be read though its host is reached: it may know anything. None if it was read, or there is none.
-    pub fn unread(&self) -> Option<&str> {
-        let unread = self.reached() && self.remains.is_none() && !self.problem.is_empty();
-        unread.then_some(self.problem.as_str())
+    pub fn read_error(&self) -> Option<&str> {
+        let failed = self.is_reachable() && self.data.is_none() && !self.problem.is_empty();
+        failed.then_some(self.problem.as_str())
     }
 
     /// Whether its etcd could take part again without anybody's rescue: it runs, or has only to be started, or its disk to be mounted.
     /// Data that could not be read may be good: that is seen once etcd is started.
-    pub fn can_come_back(&self) -> bool {
-        match self.presence {
+    pub fn can_rejoin(&self) -> bool {
+        match self.state {
             // How its etcd fares without the disk says nothing of what is on it.
-            Presence::Runs | Presence::Stopped | Presence::Fails if !self.unmounted.is_empty() => true,
-            Presence::Runs | Presence::Stopped => self.remains.as_ref().map_or(self.unread().is_some(), Remains::opens),
+            SurvivorState::Running | SurvivorState::Stopped | SurvivorState::Failed if !self.unmounted.is_empty() => {
+                true
+            }
+            SurvivorState::Running | SurvivorState::Stopped => {
+                self.data.as_ref().map_or(self.read_error().is_some(), SurvivingData::is_usable)
+            }
             _ => false,
         }
     }
 
     /// Whether a person goes on without what is on its disk; `hosts` are all that this was said of.
-    pub fn is_left_out(&self, hosts: &[HostId]) -> bool {
+    pub fn is_excluded(&self, hosts: &[HostId]) -> bool {
         !self.unmounted.is_empty() && self.host.as_ref().is_some_and(|host| hosts.contains(host))
     }
 
     /// What is not known of it, in words, though its host is reached.
-    fn uncounted(&self) -> Option<String> {
-        if let Some(why) = self.unread() {
-            return Some(format!("The data of {} could not be read ({why})", self.member));
+    fn unknown_data_reason(&self) -> Option<String> {
+        if let Some(error) = self.read_error() {
+            return Some(format!("The data of {} could not be read ({error})", self.member));
         }
-        let aside = self.reached() && !self.aside.is_empty();
-        aside.then(|| format!("The data of {} was moved aside by an earlier operation ({})", self.member, self.aside))
+        let moved_aside = self.is_reachable() && !self.moved_data_path.is_empty();
+        moved_aside.then(|| {
+            format!("The data of {} was moved aside by an earlier operation ({})", self.member, self.moved_data_path)
+        })
     }
 }
 
 /// A recovery option and its data loss.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct WayOut {
+#[cfg_attr(feature = "openapi", schema(as = WayOut))]
+pub struct RecoveryOption {
     /// Recovery source.
-    pub way: RescueWay,
+    #[serde(rename = "way")]
+    pub source: RecoverySource,
     /// Name of the member or snapshot.
     pub from: String,
     /// Description of the data loss.
-    pub loses: String,
+    #[serde(rename = "loses")]
+    pub data_loss: String,
     /// Why the option is unavailable; empty if it is available.
     pub refused: String,
 }
@@ -215,64 +235,69 @@ impl MembershipDifference {
 /// The surviving data and recovery options of a cluster without quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Survivors {
+#[cfg_attr(feature = "openapi", schema(as = Survivors))]
+pub struct SurvivorSummary {
     /// The cluster.
     pub cluster: ClusterId,
     /// All members, most up-to-date first.
     pub members: Vec<Survivor>,
     /// How to restart a majority without a quorum recovery; null if that is not possible or the cluster has quorum.
-    pub comes_back: Option<String>,
+    #[serde(rename = "comes_back")]
+    pub restart_advice: Option<String>,
     /// How the actual membership differs from `members`.
     #[serde(default)]
     pub membership: MembershipDifference,
     /// Recovery options, least data loss first.
-    pub ways: Vec<WayOut>,
+    #[serde(rename = "ways")]
+    pub options: Vec<RecoveryOption>,
 }
 
 /// Puts the one that knows most first: by the last entry of its log, then by what its database has of it.
-pub fn rank(members: &mut [Survivor]) {
-    let knows = |member: &Survivor| {
-        let remains = member.remains.as_ref();
-        let opens = remains.is_some_and(Remains::opens);
-        (opens, remains.and_then(|r| r.last), remains.and_then(|r| r.consistent_index))
+pub fn rank_survivors(members: &mut [Survivor]) {
+    let freshness = |member: &Survivor| {
+        let data = member.data.as_ref();
+        let opens = data.is_some_and(SurvivingData::is_usable);
+        (opens, data.and_then(|r| r.last), data.and_then(|r| r.consistent_index))
     };
-    members.sort_by(|a, b| knows(b).cmp(&knows(a)).then_with(|| a.member.cmp(&b.member)));
+    members.sort_by(|a, b| freshness(b).cmp(&freshness(a)).then_with(|| a.member.cmp(&b.member)));
 }
 
 /// What brings a majority back, in words; none if nothing that is reached does. Hosts that are `left_out` for want of their disk do not
 /// count.
-pub fn comes_back(members: &[Survivor], membership: &MembershipDifference, left_out: &[HostId]) -> Option<String> {
-    let known = members.iter().filter(|member| !membership.non_voters.contains(&member.member));
-    let voters = known.clone().count() + membership.other_voters.len();
-    let able: Vec<&Survivor> = known.filter(|member| member.can_come_back() && !member.is_left_out(left_out)).collect();
-    if able.len() < quorum(voters) {
+pub fn restart_advice(members: &[Survivor], membership: &MembershipDifference, excluded: &[HostId]) -> Option<String> {
+    let inventory_voters = members.iter().filter(|member| !membership.non_voters.contains(&member.member));
+    let voters = inventory_voters.clone().count() + membership.other_voters.len();
+    let available: Vec<&Survivor> =
+        inventory_voters.filter(|member| member.can_rejoin() && !member.is_excluded(excluded)).collect();
+    if available.len() < quorum(voters) {
         return None;
     }
-    let of = format!("{} of {voters} members", able.len());
-    if let Some(advice) = mount_first(&able, &of) {
+    let count_text = format!("{} of {voters} members", available.len());
+    if let Some(advice) = mount_advice(&available, &count_text) {
         return Some(advice);
     }
-    let stopped = able.iter().filter(|member| member.presence == Presence::Stopped);
+    let stopped = available.iter().filter(|member| member.state == SurvivorState::Stopped);
     let names: Vec<&str> = stopped.map(|member| member.host_name.as_str()).collect();
-    let unread: Vec<String> = able.iter().filter(|m| m.unread().is_some()).filter_map(|m| m.uncounted()).collect();
-    if !unread.is_empty() {
-        let begin = match names.as_slice() {
+    let read_errors: Vec<String> =
+        available.iter().filter(|m| m.read_error().is_some()).filter_map(|m| m.unknown_data_reason()).collect();
+    if !read_errors.is_empty() {
+        let action = match names.as_slice() {
             [] => "Check the peer ports and logs of the running members".to_owned(),
             names => format!("Start etcd on {}", names.join(" and ")),
         };
         return Some(format!(
-            "{begin}: {of} may still have their data, which is a majority. {}; if etcd cannot read it either, \
+            "{action}: {count_text} may still have their data, which is a majority. {}; if etcd cannot read it either, \
              etcd exits and quorum recovery becomes available",
-            unread.join(". ")
+            read_errors.join(". ")
         ));
     }
     Some(match names.as_slice() {
         [] => format!(
-            "{of} are running with their data and will elect a leader once they can reach each other. Check \
+            "{count_text} are running with their data and will elect a leader once they can reach each other. Check \
              their peer ports and logs"
         ),
         names => format!(
-            "Start etcd on {}: {of} have their data, which is a majority. No data will be lost",
+            "Start etcd on {}: {count_text} have their data, which is a majority. No data will be lost",
             names.join(" and ")
         ),
     })
@@ -280,19 +305,20 @@ pub fn comes_back(members: &[Survivor], membership: &MembershipDifference, left_
 
 /// What to do where disks are not mounted; none where all are. Mounting comes first: an etcd that starts on the bare directory has
 /// forgotten what it confirmed, and votes all the same.
-fn mount_first(able: &[&Survivor], of: &str) -> Option<String> {
-    let away = |member: &&&Survivor| !member.unmounted.is_empty();
-    let mounts: Vec<String> = able.iter().filter(away).map(|m| format!("{} on {}", m.unmounted, m.host_name)).collect();
+fn mount_advice(available: &[&Survivor], count_text: &str) -> Option<String> {
+    let is_unmounted = |member: &&&Survivor| !member.unmounted.is_empty();
+    let mounts: Vec<String> =
+        available.iter().filter(is_unmounted).map(|m| format!("{} on {}", m.unmounted, m.host_name)).collect();
     if mounts.is_empty() {
         return None;
     }
-    let anew = able.iter().filter(|member| away(member) || member.presence == Presence::Stopped);
-    let anew: Vec<&str> = anew.map(|member| member.host_name.as_str()).collect();
+    let to_restart = available.iter().filter(|member| is_unmounted(member) || member.state == SurvivorState::Stopped);
+    let to_restart: Vec<&str> = to_restart.map(|member| member.host_name.as_str()).collect();
     Some(format!(
-        "Mount {} first, then restart etcd on {}: with those disks, {of} may still have their data, which is a \
+        "Mount {} first, then restart etcd on {}: with those disks, {count_text} may still have their data, which is a \
          majority. If a disk is permanently lost, exclude its host to make quorum recovery available",
         mounts.join(" and "),
-        anew.join(" and ")
+        to_restart.join(" and ")
     ))
 }
 

@@ -1,13 +1,14 @@
 //! Where snapshots are kept.
 
-use crate::{ids::VaultId, problem::FieldError, time::Timestamp, wide::Wide};
+use crate::{ids::VaultId, json_u64::JsonU64, problem::FieldError, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// The location of backup storage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "kind", deny_unknown_fields)]
-pub enum VaultPlace {
+#[cfg_attr(feature = "openapi", schema(as = VaultPlace))]
+pub enum VaultLocation {
     /// A directory on the console's machine, readable only by the console's user.
     Local {
         /// Absolute path.
@@ -54,10 +55,10 @@ pub enum S3Credentials {
     AwsChain,
 }
 
-impl VaultPlace {
+impl VaultLocation {
     /// Whether this is a bucket at AWS itself.
     pub fn is_aws(&self) -> bool {
-        matches!(self, Self::S3 { endpoint, .. } if store(endpoint).is_empty())
+        matches!(self, Self::S3 { endpoint, .. } if endpoint_host(endpoint).is_empty())
     }
 
     /// Whether this is a bucket that uses the AWS credential chain.
@@ -67,17 +68,17 @@ impl VaultPlace {
 
     /// The field at which this place and another are one, or one within the other, so that each would take what is the other's for
     /// its own; none if they are apart. Folders are compared as they are given: whoever knows the disk gives them without links.
-    pub fn meets(&self, other: &Self) -> Option<&'static str> {
+    pub fn overlaps(&self, other: &Self) -> Option<&'static str> {
         match (self, other) {
             (Self::Local { directory }, Self::Local { directory: other }) => {
-                nested(directory, other).then_some("directory")
+                is_nested(directory, other).then_some("directory")
             }
             (
                 Self::S3 { endpoint, bucket, prefix, .. },
                 Self::S3 { endpoint: other_endpoint, bucket: other_bucket, prefix: other_prefix, .. },
             ) => {
-                let same = bucket == other_bucket && store(endpoint) == store(other_endpoint);
-                (same && nested(prefix, other_prefix)).then_some("prefix")
+                let same = bucket == other_bucket && endpoint_host(endpoint) == endpoint_host(other_endpoint);
+                (same && is_nested(prefix, other_prefix)).then_some("prefix")
             }
             _ => None,
         }
@@ -85,15 +86,15 @@ impl VaultPlace {
 }
 
 /// Whether one of two paths is the other or leads to it.
-fn nested(one: &str, other: &str) -> bool {
+fn is_nested(path: &str, other: &str) -> bool {
     let parts =
-        |path: &str| path.split('/').filter(|part| !matches!(*part, "" | ".")).map(str::to_owned).collect::<Vec<_>>();
-    let (one, other) = (parts(one), parts(other));
-    one.starts_with(&other) || other.starts_with(&one)
+        |text: &str| text.split('/').filter(|part| !matches!(*part, "" | ".")).map(str::to_owned).collect::<Vec<_>>();
+    let (path, other) = (parts(path), parts(other));
+    path.starts_with(&other) || other.starts_with(&path)
 }
 
 /// A store by its endpoint. AWS has one name for a bucket, whatever its region.
-fn store(endpoint: &str) -> String {
+fn endpoint_host(endpoint: &str) -> String {
     let text = endpoint.trim().trim_end_matches('/').to_ascii_lowercase();
     let host = text.trim_start_matches("https://").trim_start_matches("http://");
     let aws = host.is_empty() || host.ends_with(".amazonaws.com");
@@ -109,11 +110,12 @@ pub struct Vault {
     /// Name.
     pub name: String,
     /// Location.
-    pub place: VaultPlace,
+    #[serde(rename = "place")]
+    pub location: VaultLocation,
     /// Size limit in bytes for all snapshots; null for no limit.
-    pub budget: Option<Wide>,
+    pub budget: Option<JsonU64>,
     /// Bytes in use.
-    pub used: Wide,
+    pub used: JsonU64,
     /// Number of snapshots.
     pub snapshots: u32,
     /// The age recipient that new snapshots are encrypted for; null for no encryption.
@@ -135,10 +137,11 @@ pub struct NewVault {
     /// Name.
     pub name: String,
     /// Location.
-    pub place: VaultPlace,
+    #[serde(rename = "place")]
+    pub location: VaultLocation,
     /// Size limit in bytes; null for no limit.
     #[serde(default)]
-    pub budget: Option<Wide>,
+    pub budget: Option<JsonU64>,
     /// An age recipient, `age1…`.
     #[serde(default)]
     pub recipient: Option<String>,
@@ -147,45 +150,45 @@ pub struct NewVault {
 impl NewVault {
     /// What is wrong with it, field by field; empty for a good one. Whether the place can be used is tried on saving.
     pub fn validate(&self) -> Vec<FieldError> {
-        let mut wrong = Vec::new();
-        let mut at =
-            |field: &str, message: &str| wrong.push(FieldError { field: field.into(), message: message.into() });
+        let mut errors = Vec::new();
+        let mut reject =
+            |field: &str, message: &str| errors.push(FieldError { field: field.into(), message: message.into() });
         if self.name.trim().is_empty() || self.name.len() > 60 {
-            at("name", "Enter a name of at most 60 characters");
+            reject("name", "Enter a name of at most 60 characters");
         }
-        match &self.place {
-            VaultPlace::Local { directory } => {
+        match &self.location {
+            VaultLocation::Local { directory } => {
                 if !directory.starts_with('/') || directory.split('/').any(|part| part == "..") {
-                    at("directory", "Enter an absolute path without '..'");
+                    reject("directory", "Enter an absolute path without '..'");
                 }
             }
-            VaultPlace::S3 { endpoint, bucket, access_key_id, credentials, ca_certificate, .. } => {
+            VaultLocation::S3 { endpoint, bucket, access_key_id, credentials, ca_certificate, .. } => {
                 if !endpoint.is_empty() && !endpoint.starts_with("https://") && !endpoint.starts_with("http://") {
-                    at("endpoint", "Enter a URL that starts with https://");
+                    reject("endpoint", "Enter a URL that starts with https://");
                 }
                 if bucket.is_empty() || bucket.contains('/') {
-                    at("bucket", "Enter the bucket name");
+                    reject("bucket", "Enter the bucket name");
                 }
                 match (credentials, access_key_id.is_empty()) {
-                    (S3Credentials::AccessKey, true) => at("access_key_id", "Enter an access key ID"),
+                    (S3Credentials::AccessKey, true) => reject("access_key_id", "Enter an access key ID"),
                     (S3Credentials::AwsChain, false) => {
-                        at("access_key_id", "Leave the access key ID empty to use the AWS credential chain");
+                        reject("access_key_id", "Leave the access key ID empty to use the AWS credential chain");
                     }
                     _ => {}
                 }
                 // Every user who can list backup storage can read this field.
                 if ca_certificate.contains("PRIVATE KEY") {
-                    at("ca_certificate", "Remove the private key. Only the CA certificate is needed.");
+                    reject("ca_certificate", "Remove the private key. Only the CA certificate is needed.");
                 }
             }
         }
-        if self.budget == Some(Wide(0)) {
-            at("budget", "The size limit must be greater than 0; leave it empty for no limit");
+        if self.budget == Some(JsonU64(0)) {
+            reject("budget", "The size limit must be greater than 0; leave it empty for no limit");
         }
         if self.recipient.as_ref().is_some_and(|recipient| !recipient.starts_with("age1")) {
-            at("recipient", "Enter an age recipient, which starts with age1");
+            reject("recipient", "Enter an age recipient, which starts with age1");
         }
-        wrong
+        errors
     }
 }
 
@@ -194,9 +197,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_place_and_one_within_the_other_meet_and_others_do_not() {
-        let local = |directory: &str| VaultPlace::Local { directory: directory.into() };
-        let s3 = |endpoint: &str, bucket: &str, prefix: &str| VaultPlace::S3 {
+    fn equal_or_nested_vault_locations_overlap() {
+        let local = |directory: &str| VaultLocation::Local { directory: directory.into() };
+        let s3 = |endpoint: &str, bucket: &str, prefix: &str| VaultLocation::S3 {
             endpoint: endpoint.into(),
             region: "any".into(),
             bucket: bucket.into(),
@@ -206,33 +209,33 @@ mod tests {
             ca_certificate: String::new(),
             checksums: false,
         };
-        for (one, other) in [("/srv/a", "/srv/a/"), ("/srv//a", "/srv/a/b"), ("/srv/a/./b", "/srv/a")] {
-            assert_eq!(local(one).meets(&local(other)), Some("directory"), "{one} {other}");
-            assert_eq!(local(other).meets(&local(one)), Some("directory"), "{other} {one}");
+        for (directory, other) in [("/srv/a", "/srv/a/"), ("/srv//a", "/srv/a/b"), ("/srv/a/./b", "/srv/a")] {
+            assert_eq!(local(directory).overlaps(&local(other)), Some("directory"), "{directory} {other}");
+            assert_eq!(local(other).overlaps(&local(directory)), Some("directory"), "{other} {directory}");
         }
-        assert_eq!(local("/srv/a").meets(&local("/srv/ab")), None);
+        assert_eq!(local("/srv/a").overlaps(&local("/srv/ab")), None);
         let first = s3("https://s3.test", "b", "etcd/one");
         for other in [
             s3("https://S3.test/", "b", "/etcd/one/"),
             s3("http://s3.test", "b", ""),
             s3("https://s3.test", "b", "etcd/one/x"),
         ] {
-            assert_eq!(first.meets(&other), Some("prefix"), "{other:?}");
+            assert_eq!(first.overlaps(&other), Some("prefix"), "{other:?}");
         }
         for other in
             [s3("https://s3.test", "b", "etcd/on"), s3("https://s3.test", "c", "etcd/one"), s3("", "b", "etcd/one")]
         {
-            assert_eq!(first.meets(&other), None, "{other:?}");
+            assert_eq!(first.overlaps(&other), None, "{other:?}");
         }
-        assert_eq!(s3("", "b", "").meets(&s3("https://s3.eu-west-1.amazonaws.com", "b", "x")), Some("prefix"));
-        assert_eq!(first.meets(&local("/etcd/one")), None);
+        assert_eq!(s3("", "b", "").overlaps(&s3("https://s3.eu-west-1.amazonaws.com", "b", "x")), Some("prefix"));
+        assert_eq!(first.overlaps(&local("/etcd/one")), None);
     }
 
     #[test]
-    fn bad_vaults_are_refused_at_their_fields() {
+    fn vault_validation_names_the_invalid_field() {
         let local = |directory: &str| NewVault {
             name: "disk".into(),
-            place: VaultPlace::Local { directory: directory.into() },
+            location: VaultLocation::Local { directory: directory.into() },
             budget: None,
             recipient: None,
         };
@@ -240,13 +243,13 @@ mod tests {
         for bad in ["", "vault", "/srv/../etc"] {
             assert_eq!(local(bad).validate()[0].field, "directory", "{bad}");
         }
-        let with = |change: fn(&mut NewVault)| {
+        let error_fields = |change: fn(&mut NewVault)| {
             let mut vault = local("/srv/vault");
             change(&mut vault);
             vault.validate().into_iter().map(|error| error.field).collect::<Vec<_>>()
         };
-        assert_eq!(with(|v| v.name.clear()), ["name"]);
-        assert_eq!(with(|v| v.budget = Some(Wide(0))), ["budget"]);
-        assert_eq!(with(|v| v.recipient = Some("ssh-ed25519 AAAA".into())), ["recipient"]);
+        assert_eq!(error_fields(|v| v.name.clear()), ["name"]);
+        assert_eq!(error_fields(|v| v.budget = Some(JsonU64(0))), ["budget"]);
+        assert_eq!(error_fields(|v| v.recipient = Some("ssh-ed25519 AAAA".into())), ["recipient"]);
     }
 }

@@ -65,7 +65,7 @@ fn quoted<'a>(
             suspicious |= !matches!(escaped, Some('n' | 'r' | '"' | '\\' | '$'));
             match escaped {
                 Some(c @ ('"' | '\\' | '$')) => value.push(c),
-                Some(c @ ('n' | 'r' | 't')) => value.push(control(c)),
+                Some(c @ ('n' | 'r' | 't')) => value.push(unescape_char(c)),
                 other => value.extend(std::iter::once('\\').chain(other)),
             }
         }
@@ -128,7 +128,7 @@ fn unescape(text: &str, line: u64, sink: &mut Sink<'_>) -> Result<String, Import
             if c.is_alphanumeric() && !matches!(c, 'n' | 'r') {
                 warn_about_backslash(line, sink);
             }
-            c = control(c);
+            c = unescape_char(c);
         }
         units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
     }
@@ -136,7 +136,7 @@ fn unescape(text: &str, line: u64, sink: &mut Sink<'_>) -> Result<String, Import
 }
 
 /// The character that a backslash followed by `c` stands for.
-fn control(c: char) -> char {
+fn unescape_char(c: char) -> char {
     match c {
         'n' => '\n',
         'r' => '\r',

@@ -135,7 +135,7 @@ fn json_format(head: &str) -> Option<ImportFormat> {
 pub(super) fn is_range_response(head: &str) -> bool {
     let fields = first_object(head);
     let only = |names: &[&str]| fields.iter().all(|(name, _)| names.contains(name));
-    let has = |wanted: &str| fields.iter().any(|(name, _)| *name == wanted);
+    let has = |field_name: &str| fields.iter().any(|(name, _)| *name == field_name);
     head.trim_start().starts_with('{')
         && (has("kvs") || (has("header") && only(&["header", "count", "more"]) && head.contains("\"revision\"")))
 }

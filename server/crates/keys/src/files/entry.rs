@@ -1,15 +1,15 @@
 //! One record as it stands in a file. Invariant: text where it comes back as it is, base64 where it would not.
 
-use super::{ImportError, Record};
+use super::{ImportError, KeyRecord};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use quorate_domain::{ids::LeaseId, wide::Wide};
+use quorate_domain::{ids::LeaseId, json_u64::JsonU64};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
 /// A record of the console's own formats.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Entry<'a> {
+pub(super) struct RecordEntry<'a> {
     key: Cow<'a, str>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     value: Option<Cow<'a, str>>,
@@ -27,11 +27,11 @@ pub(super) struct Entry<'a> {
     line: Option<Cow<'a, str>>,
 }
 
-impl<'a> Entry<'a> {
+impl<'a> RecordEntry<'a> {
     /// Of a record; values that `plain` refuses go as base64.
-    pub(super) fn of(record: &'a Record, plain: fn(&str) -> bool) -> Self {
-        let text = std::str::from_utf8(&record.value).ok().filter(|text| plain(text));
-        let number = |wide: Option<Wide>| wide.map(|wide| Cow::Owned(wide.to_string()));
+    pub(super) fn from_record(record: &'a KeyRecord, is_plain: fn(&str) -> bool) -> Self {
+        let text = std::str::from_utf8(&record.value).ok().filter(|text| is_plain(text));
+        let number = |value: Option<JsonU64>| value.map(|value| Cow::Owned(value.to_string()));
         Self {
             key: Cow::Owned(record.key.to_string()),
             value: text.map(Cow::Borrowed),
@@ -44,9 +44,9 @@ impl<'a> Entry<'a> {
         }
     }
 
-    fn record(self) -> Option<Record> {
-        let number = |text: Option<Cow<'_, str>>| text.map(|text| text.parse().map(Wide)).transpose().ok();
-        Some(Record {
+    fn into_record(self) -> Option<KeyRecord> {
+        let number = |text: Option<Cow<'_, str>>| text.map(|text| text.parse().map(JsonU64)).transpose().ok();
+        Some(KeyRecord {
             key: self.key.parse().ok()?,
             value: match self.value {
                 Some(value) => value.into_owned().into_bytes(),
@@ -62,9 +62,9 @@ impl<'a> Entry<'a> {
 }
 
 /// Parses line `number` of a file that the console stored. Unlike an upload, it has exactly one valid form.
-pub(crate) fn stored_record(line: &str, number: u64) -> Result<Record, ImportError> {
-    let entry = serde_json::from_str::<Entry<'_>>(line).ok();
-    entry.and_then(Entry::record).ok_or_else(|| ImportError::at(number, "the stored record is corrupt."))
+pub(crate) fn stored_record(line: &str, number: u64) -> Result<KeyRecord, ImportError> {
+    let entry = serde_json::from_str::<RecordEntry<'_>>(line).ok();
+    entry.and_then(RecordEntry::into_record).ok_or_else(|| ImportError::at(number, "the stored record is corrupt."))
 }
 
 /// A record as etcdctl writes it: protobuf's JSON, where zeroes and empty values are left out.
@@ -82,8 +82,8 @@ pub(super) struct EtcdctlKv {
 
 impl EtcdctlKv {
     /// Of a record; what is not known of it is 0.
-    pub(super) fn of(record: &Record) -> Self {
-        let number = |wide: Option<Wide>| wide.unwrap_or_default().0;
+    pub(super) fn from_record(record: &KeyRecord) -> Self {
+        let number = |value: Option<JsonU64>| value.unwrap_or_default().0;
         Self {
             key: STANDARD.encode(record.key.as_bytes()),
             create_revision: number(record.create_revision),

@@ -1,15 +1,15 @@
 //! Builds a record from the named fields of a JSON object or a YAML map.
 
-use super::{BACKSLASH_ADVICE, ImportError, Record, read::Sink};
+use super::{BACKSLASH_ADVICE, ImportError, KeyRecord, read::Sink};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use quorate_domain::{
     ids::LeaseId,
+    json_u64::JsonU64,
     keys::{Key, ParseWarningKind},
-    wide::Wide,
 };
 
 /// The error for a record of the wrong shape.
-pub(super) const SHAPE: &str = "expected a record with the fields \"key\" and \"value\".";
+pub(super) const SHAPE_ERROR: &str = "expected a record with the fields \"key\" and \"value\".";
 const NAMES: [&str; 8] =
     ["key", "value", "value_base64", "lease", "create_revision", "mod_revision", "version", "line"];
 
@@ -53,17 +53,17 @@ impl Fields {
         sink.push(line, record)
     }
 
-    fn record(self, dialect: Dialect) -> Result<Record, String> {
+    fn record(self, dialect: Dialect) -> Result<KeyRecord, String> {
         if self.repeated {
             return Err("the record has the same field twice.".into());
         }
         let [key, value, value_base64, lease, create_revision, mod_revision, version, _] = self.known;
-        let key = key.ok_or(SHAPE)?;
+        let key = key.ok_or(SHAPE_ERROR)?;
         let base64 = |part: &str, encoded: Vec<u8>| {
             STANDARD.decode(encoded).map_err(|_| format!("the {part} is not valid base64."))
         };
         let value = match (dialect, value, value_base64) {
-            (Dialect::Quorate, None, None) => return Err(SHAPE.into()),
+            (Dialect::Quorate, None, None) => return Err(SHAPE_ERROR.into()),
             (Dialect::Quorate, value, Some(encoded)) if !encoded.is_empty() => {
                 if value.is_some_and(|value| !value.is_empty()) {
                     return Err("the record has both \"value\" and \"value_base64\". Remove one.".into());
@@ -77,8 +77,8 @@ impl Fields {
             let hex = u64::from_str_radix(text, 16).ok().filter(|_| dialect == Dialect::Quorate);
             hex.or_else(|| text.parse().ok().map(i64::cast_unsigned))
         })?;
-        let decimal = |name, field| number(name, field, |text| text.parse().ok()).map(|number| number.map(Wide));
-        Ok(Record {
+        let decimal = |name, field| number(name, field, |text| text.parse().ok()).map(|number| number.map(JsonU64));
+        Ok(KeyRecord {
             key: Key(if dialect == Dialect::Etcd { base64("key", key)? } else { key }),
             value,
             lease: lease.map(LeaseId),

@@ -4,19 +4,19 @@ use super::ImportError;
 use encoding_rs::{UTF_16BE, UTF_16LE};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::read::MultiGzDecoder;
-use quorate_domain::keys::{DOCUMENT_MAX, FILE_MAX};
+use quorate_domain::keys::{MAX_DOCUMENT_BYTES, MAX_FILE_BYTES};
 use std::io::{self, BufRead, BufReader, Cursor, Read, Take};
 
 /// Format detection sees this many bytes.
-const HEAD: u64 = 64 << 10;
+const HEAD_BYTES: u64 = 64 << 10;
 /// Any input may expand to this size, so that a small file is never refused for its ratio.
-const FREE_EXPANSION: u64 = 16 << 20;
+const MIN_EXPANSION_LIMIT: u64 = 16 << 20;
 /// Key files compress by 10 to 50 times. Deflate's maximum is about 1,000.
 const GZIP_RATIO: u64 = 200;
 
 /// The size to which `bytes` of input may expand.
 pub(super) fn expansion_limit(bytes: u64, ratio: u64) -> u64 {
-    bytes.saturating_mul(ratio).saturating_add(FREE_EXPANSION).min(FILE_MAX)
+    bytes.saturating_mul(ratio).saturating_add(MIN_EXPANSION_LIMIT).min(MAX_FILE_BYTES)
 }
 
 /// Returns the beginning of the text, and a reader of the whole text.
@@ -35,7 +35,7 @@ pub(super) fn open<'a>(upload: impl Read + 'a) -> io::Result<(String, impl BufRe
     // Other input passes unchanged, because values in etcdctl's plain output can be binary.
     let text =
         DecodeReaderBytesBuilder::new().encoding(utf16_without_bom).utf8_passthru(true).strip_bom(true).build(plain);
-    let (head, text) = peek(text, HEAD)?;
+    let (head, text) = peek(text, HEAD_BYTES)?;
     Ok((String::from_utf8_lossy(&head).into_owned(), BufReader::with_capacity(64 << 10, text)))
 }
 
@@ -53,14 +53,15 @@ struct Gunzip<R> {
 }
 
 impl<R: Read> Read for Gunzip<R> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let read = self.decoder.read(into).map_err(|error| io::Error::other(format!("invalid gzip data: {error}")))?;
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read =
+            self.decoder.read(buffer).map_err(|error| io::Error::other(format!("invalid gzip data: {error}")))?;
         self.expanded += read as u64;
         if self.expanded > expansion_limit(u64::MAX - self.decoder.get_ref().limit(), GZIP_RATIO) {
             return Err(io::Error::other(format!(
                 "the gzip data expands to more than {GZIP_RATIO} times its size or more than {} MiB. Upload it \
                  uncompressed, or split it",
-                FILE_MAX >> 20
+                MAX_FILE_BYTES >> 20
             )));
         }
         Ok(read)
@@ -70,9 +71,9 @@ impl<R: Read> Read for Gunzip<R> {
 /// Reads a file that is parsed in memory.
 pub(super) fn document(input: impl Read) -> Result<Vec<u8>, ImportError> {
     let mut bytes = Vec::new();
-    input.take(DOCUMENT_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > DOCUMENT_MAX {
-        let limit = DOCUMENT_MAX >> 20;
+    input.take(MAX_DOCUMENT_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_DOCUMENT_BYTES {
+        let limit = MAX_DOCUMENT_BYTES >> 20;
         return Err(ImportError::file(format!("Files in this format are limited to {limit} MiB. Use NDJSON or CSV.")));
     }
     Ok(bytes)

@@ -3,12 +3,12 @@
 
 use super::{
     ImportError,
-    fields::{Dialect, Fields, SHAPE},
+    fields::{Dialect, Fields, SHAPE_ERROR},
     input::{line_breaks, utf8},
     read::Sink,
 };
 use crate::forms::json::parse;
-use quorate_domain::keys::{DOCUMENT_MAX, ParseWarningKind};
+use quorate_domain::keys::{MAX_DOCUMENT_BYTES, ParseWarningKind};
 use serde::{
     Deserialize, Deserializer,
     de::{Error as _, MapAccess, Visitor},
@@ -23,7 +23,7 @@ pub(super) fn records(
     responses: bool,
     sink: &mut Sink<'_>,
 ) -> Result<(), ImportError> {
-    let mut stream = Stream { input, at: Position { line: 1, column: 0 }, dialect };
+    let mut stream = Stream { input, position: Position { line: 1, column: 0 }, dialect };
     while let Some(first) = stream.peek()? {
         match first {
             b'[' => stream.items(b']', |stream| stream.record(sink))?,
@@ -52,21 +52,21 @@ impl Position {
     /// The error in a JSON value that begins here. serde's type errors quote the input, so they are replaced.
     pub fn error(self, error: &serde_json::Error) -> ImportError {
         if error.is_data() {
-            return ImportError::at(self.line, SHAPE);
+            return ImportError::at(self.line, SHAPE_ERROR);
         }
         let message = error.to_string();
         let reason = message.split(" at line ").next().unwrap_or_default();
-        let place = match error.line() as u64 {
+        let location = match error.line() as u64 {
             0 | 1 => format!("column {}", self.column + error.column()),
             line => format!("line {}, column {}", self.line + line - 1, error.column()),
         };
-        ImportError::at(self.line, format!("invalid JSON at {place}: {reason}."))
+        ImportError::at(self.line, format!("invalid JSON at {location}: {reason}."))
     }
 }
 
 struct Stream<R> {
     input: R,
-    at: Position,
+    position: Position,
     dialect: Dialect,
 }
 
@@ -122,7 +122,7 @@ impl<R: BufRead> Stream<R> {
             if spaces == 0 {
                 return Ok(bytes.first().copied());
             }
-            self.at = self.at.after(&bytes[..spaces]);
+            self.position = self.position.after(&bytes[..spaces]);
             self.input.consume(spaces);
         }
     }
@@ -130,23 +130,26 @@ impl<R: BufRead> Stream<R> {
     /// Skips the byte that `peek` returned.
     fn skip(&mut self) {
         self.input.consume(1);
-        self.at.column += 1;
+        self.position.column += 1;
     }
 
     /// Returns the next value unparsed, with its position.
     fn value(&mut self) -> Result<(Position, Vec<u8>), ImportError> {
         self.peek()?;
-        let (start, mut text, mut end) = (self.at, Vec::new(), End::default());
+        let (start, mut text, mut end_finder) = (self.position, Vec::new(), ValueEndFinder::default());
         loop {
             let bytes = self.input.fill_buf()?;
-            let (length, ended) = end.find(bytes);
+            let (length, ended) = end_finder.find(bytes);
             text.extend_from_slice(&bytes[..length]);
             self.input.consume(length);
-            if text.len() as u64 > DOCUMENT_MAX {
+            if text.len() as u64 > MAX_DOCUMENT_BYTES {
                 // A missing quote or bracket makes the rest of the file look like one record.
                 return Err(match parse(&String::from_utf8_lossy(&text)) {
                     Err(error) if !error.is_eof() => start.error(&error),
-                    _ => ImportError::at(start.line, format!("the record is larger than {} MiB.", DOCUMENT_MAX >> 20)),
+                    _ => ImportError::at(
+                        start.line,
+                        format!("the record is larger than {} MiB.", MAX_DOCUMENT_BYTES >> 20),
+                    ),
                 });
             }
             if ended || length == 0 {
@@ -156,12 +159,15 @@ impl<R: BufRead> Stream<R> {
         if text.is_empty() {
             return Err(self.expected("a value"));
         }
-        self.at = start.after(&text);
+        self.position = start.after(&text);
         Ok((start, text))
     }
 
-    fn expected(&self, what: &str) -> ImportError {
-        ImportError::at(self.at.line, format!("invalid JSON at column {}: expected {what}.", self.at.column + 1))
+    fn expected(&self, expected: &str) -> ImportError {
+        ImportError::at(
+            self.position.line,
+            format!("invalid JSON at column {}: expected {expected}.", self.position.column + 1),
+        )
     }
 }
 
@@ -200,24 +206,24 @@ impl<'de> Visitor<'de> for Object {
 
 /// Finds the end of a value that arrives in chunks.
 #[derive(Default)]
-struct End {
+struct ValueEndFinder {
     depth: usize,
-    string: bool,
+    in_string: bool,
     escaped: bool,
 }
 
-impl End {
+impl ValueEndFinder {
     /// How many of these bytes belong to the value, and whether it ends with them.
     fn find(&mut self, bytes: &[u8]) -> (usize, bool) {
-        for (at, byte) in bytes.iter().enumerate() {
-            if self.string {
+        for (index, byte) in bytes.iter().enumerate() {
+            if self.in_string {
                 match byte {
                     _ if self.escaped => self.escaped = false,
                     b'\\' => self.escaped = true,
                     b'"' => {
-                        self.string = false;
+                        self.in_string = false;
                         if self.depth == 0 {
-                            return (at + 1, true);
+                            return (index + 1, true);
                         }
                     }
                     _ => {}
@@ -225,13 +231,13 @@ impl End {
                 continue;
             }
             match byte {
-                b'"' => self.string = true,
+                b'"' => self.in_string = true,
                 b'{' | b'[' => self.depth += 1,
-                b'}' | b']' if self.depth == 1 => return (at + 1, true),
+                b'}' | b']' if self.depth == 1 => return (index + 1, true),
                 b'}' | b']' if self.depth > 1 => self.depth -= 1,
                 // A number or a literal ends at the next delimiter.
-                b'}' | b']' | b',' | b':' if self.depth == 0 => return (at, true),
-                _ if self.depth == 0 && byte.is_ascii_whitespace() => return (at, true),
+                b'}' | b']' | b',' | b':' if self.depth == 0 => return (index, true),
+                _ if self.depth == 0 && byte.is_ascii_whitespace() => return (index, true),
                 _ => {}
             }
         }

@@ -2,7 +2,7 @@
 //! every key line is checked for signs that the alternation has slipped.
 
 use super::{ImportError, detect::is_name, read::Sink};
-use quorate_domain::keys::{DOCUMENT_MAX, ParseWarningKind};
+use quorate_domain::keys::{MAX_DOCUMENT_BYTES, ParseWarningKind};
 use std::io::{BufRead, Read as _};
 
 const ADVICE: &str = "Plain etcdctl output is ambiguous if a value contains a line break. Use etcdctl get -w json.";
@@ -10,7 +10,7 @@ const ADVICE: &str = "Plain etcdctl output is ambiguous if a value contains a li
 pub(super) fn read(input: impl BufRead, sink: &mut Sink<'_>) -> Result<(), ImportError> {
     let mut lines = Lines { input, number: 0, crlf: false };
     let mut previous: Option<Vec<u8>> = None;
-    let (mut paths, mut only_paths) = (false, true);
+    let (mut keys_are_paths, mut values_are_paths) = (false, true);
     while let Some(key) = lines.next()? {
         let line = lines.number;
         let ambiguous = |reason: &str| ImportError::at(line, format!("{reason}. {ADVICE}"));
@@ -23,13 +23,13 @@ pub(super) fn read(input: impl BufRead, sink: &mut Sink<'_>) -> Result<(), Impor
             break;
         }
         let value = lines.next()?.ok_or_else(|| ambiguous("the last key has no value line"))?;
-        paths |= previous.is_none() && key.starts_with(b"/");
-        only_paths &= value.starts_with(b"/");
+        keys_are_paths |= previous.is_none() && key.starts_with(b"/");
+        values_are_paths &= value.starts_with(b"/");
         let sorted = previous.as_ref().is_none_or(|previous| *previous < key);
         // Encoded keys and values have no line breaks.
         if sink.report.decode.is_none() {
             let plausible =
-                if paths { key.starts_with(b"/") } else { sorted && is_name(&String::from_utf8_lossy(&key)) };
+                if keys_are_paths { key.starts_with(b"/") } else { sorted && is_name(&String::from_utf8_lossy(&key)) };
             if !plausible && sink.report.detected {
                 return Err(ambiguous("expected a key, but the line may continue the previous value"));
             }
@@ -45,7 +45,11 @@ pub(super) fn read(input: impl BufRead, sink: &mut Sink<'_>) -> Result<(), Impor
         previous = Some(key.clone());
         sink.pair(line, key, value)?;
     }
-    if previous.is_some() && sink.report.detected && sink.report.decode.is_none() && (only_paths || !paths) {
+    if previous.is_some()
+        && sink.report.detected
+        && sink.report.decode.is_none()
+        && (values_are_paths || !keys_are_paths)
+    {
         let message = "The lines were read as alternating keys and values, but the file may be a plain list.";
         sink.warn(ParseWarningKind::Ambiguous, None, message);
     }
@@ -62,12 +66,15 @@ struct Lines<R> {
 impl<R: BufRead> Lines<R> {
     fn next(&mut self) -> Result<Option<Vec<u8>>, ImportError> {
         let mut line = Vec::new();
-        if self.input.by_ref().take(DOCUMENT_MAX + 1).read_until(b'\n', &mut line)? == 0 {
+        if self.input.by_ref().take(MAX_DOCUMENT_BYTES + 1).read_until(b'\n', &mut line)? == 0 {
             return Ok(None);
         }
         self.number += 1;
-        if line.len() as u64 > DOCUMENT_MAX {
-            return Err(ImportError::at(self.number, format!("the line is longer than {} MiB.", DOCUMENT_MAX >> 20)));
+        if line.len() as u64 > MAX_DOCUMENT_BYTES {
+            return Err(ImportError::at(
+                self.number,
+                format!("the line is longer than {} MiB.", MAX_DOCUMENT_BYTES >> 20),
+            ));
         }
         if self.number % 2 == 1 {
             self.crlf |= line.ends_with(b"\r\n");

@@ -1,14 +1,16 @@
 //! Reads an import file: chooses the parser, then decodes, bounds and inspects the records that the parser finds.
 
 use super::{
-    ImportError, Record, assignments, at_record, detect, fields::Dialect, input, json, plain, table, tree, yaml,
+    ImportError, KeyRecord, assignments, at_record, detect, fields::Dialect, input, json, plain, table, tree, yaml,
 };
 use crate::{bulk, forms::plain_text};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use encoding_rs::WINDOWS_1252;
 use quorate_domain::{
-    keys::{FILE_MAX, ImportDecoding, ImportFormat, ImportOptions, Key, ParseReport, ParseWarning, ParseWarningKind},
-    wide::Wide,
+    json_u64::JsonU64,
+    keys::{
+        ImportDecoding, ImportFormat, ImportOptions, Key, MAX_FILE_BYTES, ParseReport, ParseWarning, ParseWarningKind,
+    },
 };
 use std::{borrow::Cow, io::Read};
 
@@ -20,13 +22,13 @@ pub fn read(
     upload: impl Read,
     name: &str,
     options: ImportOptions,
-    mut emit: impl FnMut(Record) -> Result<(), String>,
+    mut emit: impl FnMut(KeyRecord) -> Result<(), String>,
 ) -> Result<ParseReport, ImportError> {
     let (head, text) = input::open(upload)?;
     let report = detect::choose(&head, name, options)?;
     let format = report.format;
     let mut sink =
-        Sink { emit: &mut emit, report, records: 0, bytes_left: FILE_MAX, all_empty: true, all_base64: true };
+        Sink { emit: &mut emit, report, records: 0, bytes_left: MAX_FILE_BYTES, all_empty: true, all_base64: true };
     match format {
         ImportFormat::Ndjson | ImportFormat::Json => json::records(text, Dialect::Quorate, false, &mut sink),
         ImportFormat::Consul => json::records(text, Dialect::Consul, false, &mut sink),
@@ -43,7 +45,7 @@ pub fn read(
 
 /// Receives the records and warnings of a parser.
 pub(super) struct Sink<'a> {
-    emit: &'a mut dyn FnMut(Record) -> Result<(), String>,
+    emit: &'a mut dyn FnMut(KeyRecord) -> Result<(), String>,
     pub report: ParseReport,
     records: u64,
     /// The remaining budget for keys and values.
@@ -54,7 +56,7 @@ pub(super) struct Sink<'a> {
 
 impl Sink<'_> {
     /// Adds a record that begins on `line`.
-    pub fn push(&mut self, line: u64, mut record: Record) -> Result<(), ImportError> {
+    pub fn push(&mut self, line: u64, mut record: KeyRecord) -> Result<(), ImportError> {
         if let Some(decoding) = self.report.decode {
             let invalid = |part| self.invalid(line, &format!("the {part} cannot be decoded as {}.", decoding.as_str()));
             if decoding != ImportDecoding::Base64Values {
@@ -63,13 +65,13 @@ impl Sink<'_> {
             record.value = decode(decoding, &record.value).ok_or_else(|| invalid("value"))?;
         }
         let size = (record.key.0.len() + record.value.len()) as u64;
-        self.bytes_left = self.bytes_left.checked_sub(size).ok_or_else(|| too_expanded(line))?;
+        self.bytes_left = self.bytes_left.checked_sub(size).ok_or_else(|| expansion_error(line))?;
         self.all_empty &= record.value.is_empty();
         self.all_base64 = self.all_base64 && is_base64_text(&record.key.0) && STANDARD.decode(&record.value).is_ok();
         if let Some(reason) = bulk::oversized(&record) {
             self.warn(ParseWarningKind::LargeValue, Some(line), &format!("{reason}. {}.", bulk::OVERSIZED_ADVICE));
         }
-        record.line = Some(Wide(line));
+        record.line = Some(JsonU64(line));
         (self.emit)(record).map_err(|reason| self.invalid(line, &reason))?;
         self.records += 1;
         Ok(())
@@ -77,7 +79,7 @@ impl Sink<'_> {
 
     /// Adds a record without revisions or a lease.
     pub fn pair(&mut self, line: u64, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> Result<(), ImportError> {
-        self.push(line, Record { key: Key(key.into()), value: value.into(), ..Record::default() })
+        self.push(line, KeyRecord { key: Key(key.into()), value: value.into(), ..KeyRecord::default() })
     }
 
     /// An error in the next record. Minified JSON has all records on one line, so the message also counts them.
@@ -119,7 +121,7 @@ impl Sink<'_> {
     }
 }
 
-pub(super) fn too_expanded(line: u64) -> ImportError {
+pub(super) fn expansion_error(line: u64) -> ImportError {
     ImportError::at(line, "aliases or nesting expand the file beyond the size limit. Write the keys out as NDJSON.")
 }
 

@@ -11,7 +11,7 @@ const SAMPLE_ROWS: usize = 20;
 /// The parser needs 8 bytes per cell, so a row of only delimiters takes 8 times this size.
 const ROW_MAX: u64 = 16 << 20;
 /// A row that is appended to the file. The parser accepts an unclosed quote, which then swallows this row.
-const END: u8 = 0;
+const END_MARKER: u8 = 0;
 
 /// Where the keys and values of a table are.
 pub(super) struct Layout {
@@ -83,10 +83,10 @@ pub(super) fn read(input: impl Read, head: &str, sink: &mut Sink<'_>) -> Result<
     let delimiters: &[u8] = if sink.report.format == ImportFormat::Tsv { b"\t" } else { &DELIMITERS };
     let layout = Layout::find(head, delimiters).unwrap_or_else(|| Layout::plain(delimiters[0]));
     let (terminator, crlf) = (terminator(head), head.contains("\r\n"));
-    let end = [terminator, END];
+    let end = [terminator, END_MARKER];
     let mut rows = parser(input.chain(&end[..]).take(ROW_MAX), layout.delimiter, terminator);
     let (mut row, mut index) = (ByteRecord::new(), 0);
-    while rows.read_byte_record(&mut row).map_err(std::io::Error::from)? && row.as_slice() != [END] {
+    while rows.read_byte_record(&mut row).map_err(std::io::Error::from)? && row.as_slice() != [END_MARKER] {
         // The parser's own start position is before any blank lines, so count back from the end of the row.
         let unclosed = row.as_slice().ends_with(&end);
         let line = match terminator {

@@ -6,14 +6,14 @@ use super::*;
 use proptest::prelude::*;
 use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ParseReport, ParseWarningKind};
 
-fn written(records: &[Record], format: FileFormat) -> Result<Vec<u8>, ExportError> {
+fn export(records: &[KeyRecord], format: FileFormat) -> Result<Vec<u8>, ExportError> {
     let header = EtcdctlHeader { cluster_id: 1, member_id: 2, revision: 3, raft_term: 4 };
-    let mut writer = Writer::new(Vec::new(), format, header)?;
-    records.iter().try_for_each(|record| writer.record(record))?;
+    let mut writer = KeyFileWriter::new(Vec::new(), format, header)?;
+    records.iter().try_for_each(|record| writer.write_record(record))?;
     writer.finish()
 }
 
-fn parse(file: &[u8], name: &str, options: ImportOptions) -> Result<(Vec<Record>, ParseReport), String> {
+fn parse(file: &[u8], name: &str, options: ImportOptions) -> Result<(Vec<KeyRecord>, ParseReport), String> {
     let mut records = Vec::new();
     let report = read(file, name, options, |record| {
         records.push(record);
@@ -23,9 +23,9 @@ fn parse(file: &[u8], name: &str, options: ImportOptions) -> Result<(Vec<Record>
 }
 
 /// The records of a file in a detected format, without their line numbers.
-fn records_in(file: &[u8]) -> Vec<Record> {
+fn records_in(file: &[u8]) -> Vec<KeyRecord> {
     let (records, _) = parse(file, "", ImportOptions::default()).expect("a valid file");
-    records.into_iter().map(|record| Record { line: None, ..record }).collect()
+    records.into_iter().map(|record| KeyRecord { line: None, ..record }).collect()
 }
 
 /// Asserts the format, the keys and values, and the kinds of warning.
@@ -39,9 +39,9 @@ fn assert_reads(
 ) {
     let (records, report) = parse(file.as_ref(), "", options).expect("a valid file");
     let text = |bytes| std::str::from_utf8(bytes).expect("text");
-    let found: Vec<_> = records.iter().map(|record| (text(&record.key.0), text(&record.value))).collect();
+    let actual: Vec<_> = records.iter().map(|record| (text(&record.key.0), text(&record.value))).collect();
     let kinds: Vec<_> = report.warnings.iter().map(|warning| warning.kind).collect();
-    assert_eq!((report.format, &found[..], &kinds[..]), (format, pairs, warnings));
+    assert_eq!((report.format, &actual[..], &kinds[..]), (format, pairs, warnings));
     assert_eq!(report.detected, options.format.is_none());
 }
 
@@ -62,19 +62,19 @@ const AUTO: ImportOptions = ImportOptions { format: None, decode: None, literal_
 const LITERAL: ImportOptions = ImportOptions { literal_backslashes: true, ..AUTO };
 const APP: &[(&str, &str)] = &[("/app/host", "db1"), ("/app/port", "5432")];
 
-fn record(key: &[u8], value: &[u8]) -> Record {
-    Record { key: Key(key.to_vec()), value: value.to_vec(), ..Record::default() }
+fn record(key: &[u8], value: &[u8]) -> KeyRecord {
+    KeyRecord { key: Key(key.to_vec()), value: value.to_vec(), ..KeyRecord::default() }
 }
 
-fn text_of(records: &[Record], format: FileFormat) -> String {
-    String::from_utf8(written(records, format).expect("it can be written")).expect("text")
+fn text_of(records: &[KeyRecord], format: FileFormat) -> String {
+    String::from_utf8(export(records, format).expect("it can be written")).expect("text")
 }
 
 #[test]
-fn files_look_as_documented() {
+fn exports_match_the_documented_formats() {
     let mut first = record(b"/a\n", b"text");
     first.lease = Some(LeaseId(0x694d));
-    first.mod_revision = Some(Wide(7));
+    first.mod_revision = Some(JsonU64(7));
     let records = [first, record(b"/b", b"\xff")];
     let lines = "{\"key\":\"/a\\\\x0a\",\"value\":\"text\",\"lease\":\"694d\",\"mod_revision\":\"7\"}\n\
                  {\"key\":\"/b\",\"value_base64\":\"/w==\"}\n";
@@ -87,14 +87,14 @@ fn files_look_as_documented() {
 }
 
 #[test]
-fn what_etcdctl_prints_can_be_read() {
+fn reads_etcdctl_output() {
     let printed = r#"{"header":{"cluster_id":14841639068965178418,"member_id":10276657743932975437,"revision":5,"raft_term":2},
         "kvs":[{"key":"Zm9v","create_revision":2,"mod_revision":4,"version":3,"value":"YmFy","lease":7587862094713029}],"count":1}"#;
-    let expected = Record {
+    let expected = KeyRecord {
         lease: Some(LeaseId(7_587_862_094_713_029)),
-        create_revision: Some(Wide(2)),
-        mod_revision: Some(Wide(4)),
-        version: Some(Wide(3)),
+        create_revision: Some(JsonU64(2)),
+        mod_revision: Some(JsonU64(4)),
+        version: Some(JsonU64(3)),
         ..record(b"foo", b"bar")
     };
     assert!(records_in(printed.as_bytes()) == [expected]);
@@ -127,16 +127,16 @@ fn an_invalid_record_is_reported_by_line_without_its_content() {
     {
         assert_refused(format!("{before}{broken}\n- key: /z\n  value: secret\n"), "Line 17: ");
     }
-    let one = &lines[0];
-    assert_refused(format!("[{one},{one},{{\"key\":\"/a\"}}]"), "Line 1: record 3: expected a record");
+    let record_line = &lines[0];
+    assert_refused(format!("[{record_line},{record_line},{{\"key\":\"/a\"}}]"), "Line 1: record 3: expected a record");
 }
 
 #[test]
 fn each_record_has_the_line_where_it_begins() {
-    let one = r#"{"key":"/a","value":"b"}"#;
+    let record_json = r#"{"key":"/a","value":"b"}"#;
     for (file, expected) in [
-        (format!("{one}\n\n{one}\n").as_str(), [1, 3]),
-        (&format!("[\n  {{\n    \"key\": \"/a\",\n    \"value\": \"b\"\n  }},\n  {one}\n]"), [2, 6]),
+        (format!("{record_json}\n\n{record_json}\n").as_str(), [1, 3]),
+        (&format!("[\n  {{\n    \"key\": \"/a\",\n    \"value\": \"b\"\n  }},\n  {record_json}\n]"), [2, 6]),
         ("# comment\n- key: /a\n  value: x\n\n- key: /b\n  value: y\n", [2, 5]),
         ("/a\n1\n/b\n2\n", [1, 3]),
         ("{\n\"a\": {\n\"b\": 1,\n\n\"c\": 2}}", [3, 5]),
@@ -150,25 +150,25 @@ fn each_record_has_the_line_where_it_begins() {
 
 #[test]
 fn a_truncated_file_is_refused() {
-    let one = r#"{"key":"/a","value":"secret"}"#;
-    assert_refused(format!("[{one},\n{one}"), "Line 2: invalid JSON at column 30: expected `,` or `]`");
-    assert_refused(format!("[{one},\n{{\"key\":"), "Line 2: invalid JSON at column 7: EOF");
-    assert_refused(format!("[{one},\n"), "Line 2: invalid JSON at column 1: expected a value");
+    let record_json = r#"{"key":"/a","value":"secret"}"#;
+    assert_refused(format!("[{record_json},\n{record_json}"), "Line 2: invalid JSON at column 30: expected `,` or `]`");
+    assert_refused(format!("[{record_json},\n{{\"key\":"), "Line 2: invalid JSON at column 7: EOF");
+    assert_refused(format!("[{record_json},\n"), "Line 2: invalid JSON at column 1: expected a value");
     assert_refused(r#"{"kvs":[{"key":"YQ=="}],"count":"#, "expected a value");
     assert_refused(r#"{"kvs":[{"key":"YQ=="}]"#, "expected `,` or `}`");
     assert_refused(r#"{"a": "secret""#, "EOF");
-    let packed = gzip(one.as_bytes());
-    assert_refused(&packed[..packed.len() - 3], "invalid gzip data");
+    let compressed = gzip(record_json.as_bytes());
+    assert_refused(&compressed[..compressed.len() - 3], "invalid gzip data");
     assert_refused(b"[\n\"\xff\"]", "Line 2: the text is not valid UTF-8");
 }
 
 #[test]
 fn exports_are_detected_and_have_no_warnings() {
     // The first key is valid base64, and the others need escape sequences.
-    let record = |key: &[u8]| Record { create_revision: Some(Wide(2)), ..record(key, b"ZGIx") };
+    let record = |key: &[u8]| KeyRecord { create_revision: Some(JsonU64(2)), ..record(key, b"ZGIx") };
     let records = [record(b"L2Fw"), record(b"C:\\temp\\new"), record(b"/a\n\xff")];
     for format in FileFormat::ALL {
-        let file = written(&records, format).unwrap();
+        let file = export(&records, format).unwrap();
         let (_, report) = parse(&file, "", AUTO).unwrap();
         assert_eq!((report.format.as_str(), report.warnings), (format.as_str(), Vec::new()));
         assert!(records_in(&file) == records);
@@ -183,10 +183,10 @@ fn any_bytes() -> impl Strategy<Value = Vec<u8>> {
 fn any_record() -> impl Strategy<Value = NoDebug> {
     let number = || proptest::option::of(1..=u64::MAX);
     (any_bytes(), any_bytes(), number(), number()).prop_map(|(key, value, lease, number)| {
-        NoDebug(Record {
+        NoDebug(KeyRecord {
             lease: lease.map(LeaseId),
-            mod_revision: number.map(Wide),
-            version: number.map(Wide),
+            mod_revision: number.map(JsonU64),
+            version: number.map(JsonU64),
             ..record(&key, &value)
         })
     })
@@ -194,10 +194,10 @@ fn any_record() -> impl Strategy<Value = NoDebug> {
 
 proptest! {
     #[test]
-    fn no_byte_is_lost_on_the_way(records in proptest::collection::vec(any_record(), 0..5)) {
-        let records: Vec<Record> = records.into_iter().map(|record| record.0).collect();
+    fn every_export_format_round_trips(records in proptest::collection::vec(any_record(), 0..5)) {
+        let records: Vec<KeyRecord> = records.into_iter().map(|record| record.0).collect();
         for format in [FileFormat::Ndjson, FileFormat::Json, FileFormat::Yaml, FileFormat::Etcdctl] {
-            let file = written(&records, format).expect("it can be written");
+            let file = export(&records, format).expect("it can be written");
             prop_assert!(records_in(&file) == records, "{}", String::from_utf8_lossy(&file));
         }
     }
@@ -207,7 +207,7 @@ proptest! {
         for file in [file.as_slice(), text.as_bytes()] {
             for format in ImportFormat::ALL.map(Some).into_iter().chain([None]) {
                 match parse(file, "", ImportOptions { format, ..AUTO }) {
-                    Ok((records, _)) => prop_assert!(records.iter().all(|record| record.line >= Some(Wide(1)))),
+                    Ok((records, _)) => prop_assert!(records.iter().all(|record| record.line >= Some(JsonU64(1)))),
                     Err(message) => prop_assert!(!message.is_empty()),
                 }
             }
@@ -217,7 +217,7 @@ proptest! {
 
 /// Lets proptest hold a record, which has no `Debug` of its own.
 #[derive(Clone)]
-struct NoDebug(Record);
+struct NoDebug(KeyRecord);
 
 impl std::fmt::Debug for NoDebug {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -7,7 +7,7 @@ use super::{
     read::Sink,
 };
 use crate::forms::json::{Token, parse, tokens};
-use quorate_domain::keys::{KEY_MAX, ParseWarningKind};
+use quorate_domain::keys::{MAX_KEY_BYTES, ParseWarningKind};
 use std::{borrow::Cow, rc::Rc};
 
 /// Bounds recursion, including the recursion that drops a tree.
@@ -88,8 +88,8 @@ pub(super) fn flatten(entries: &[(Rc<Node<'_>>, Rc<Node<'_>>)], sink: &mut Sink<
 
 fn descend(parent: &[u8], name: &[u8], line: u64, node: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
     let path = [parent.strip_suffix(b"/").unwrap_or(parent), name.strip_prefix(b"/").unwrap_or(name)].join(&b'/');
-    if path.len() > KEY_MAX {
-        return Err(ImportError::at(line, format!("the key is longer than {KEY_MAX} bytes.")));
+    if path.len() > MAX_KEY_BYTES {
+        return Err(ImportError::at(line, format!("the key is longer than {MAX_KEY_BYTES} bytes.")));
     }
     match (&node.content, node.value()) {
         (Content::Map(entries), None) => {

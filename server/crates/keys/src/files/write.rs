@@ -2,8 +2,8 @@
 //! as large as a cluster.
 
 use super::{
-    FileFormat, Record,
-    entry::{Entry, EtcdctlKv},
+    FileFormat, KeyRecord,
+    entry::{EtcdctlKv, RecordEntry},
 };
 use serde::Serialize;
 use std::io::{self, Write};
@@ -30,13 +30,13 @@ pub enum ExportError {
 }
 
 /// Writes a file of keys.
-pub struct Writer<W> {
+pub struct KeyFileWriter<W> {
     out: W,
     format: FileFormat,
     written: u64,
 }
 
-impl<W: Write> Writer<W> {
+impl<W: Write> KeyFileWriter<W> {
     /// Begins a file; `header` is of use to etcdctl's format alone.
     ///
     /// # Errors
@@ -50,12 +50,12 @@ impl<W: Write> Writer<W> {
     }
 
     /// Where it is written to: whoever sends it on takes from here what is there so far.
-    pub fn out(&mut self) -> &mut W {
+    pub fn output_mut(&mut self) -> &mut W {
         &mut self.out
     }
 
     /// How many records were written.
-    pub fn written(&self) -> u64 {
+    pub fn records_written(&self) -> u64 {
         self.written
     }
 
@@ -63,24 +63,25 @@ impl<W: Write> Writer<W> {
     ///
     /// # Errors
     /// `out` refuses.
-    pub fn record(&mut self, record: &Record) -> Result<(), ExportError> {
-        let between: &[u8] = match (self.format, self.written) {
+    pub fn write_record(&mut self, record: &KeyRecord) -> Result<(), ExportError> {
+        let separator: &[u8] = match (self.format, self.written) {
             (FileFormat::Json, 0) => b"[\n",
             (FileFormat::Json, _) => b",\n",
             (FileFormat::Etcdctl, 1..) => b",",
             _ => b"",
         };
-        self.out.write_all(between)?;
+        self.out.write_all(separator)?;
         match self.format {
             FileFormat::Ndjson => {
-                self.json(&Entry::of(record, |_| true))?;
+                self.write_json(&RecordEntry::from_record(record, |_| true))?;
                 self.out.write_all(b"\n")?;
             }
-            FileFormat::Json => self.json(&Entry::of(record, |_| true))?,
-            FileFormat::Etcdctl => self.json(&EtcdctlKv::of(record))?,
+            FileFormat::Json => self.write_json(&RecordEntry::from_record(record, |_| true))?,
+            FileFormat::Etcdctl => self.write_json(&EtcdctlKv::from_record(record))?,
             // Lists of one, one after the other, are one list.
             FileFormat::Yaml => {
-                let list = yaml_serde::to_string(&[Entry::of(record, plain_in_yaml)]).map_err(io::Error::other)?;
+                let list = yaml_serde::to_string(&[RecordEntry::from_record(record, round_trips_in_yaml)])
+                    .map_err(io::Error::other)?;
                 self.out.write_all(list.as_bytes())?;
             }
         }
@@ -103,7 +104,7 @@ impl<W: Write> Writer<W> {
         Ok(self.out)
     }
 
-    fn json(&mut self, entry: &impl Serialize) -> Result<(), ExportError> {
+    fn write_json(&mut self, entry: &impl Serialize) -> Result<(), ExportError> {
         serde_json::to_writer(&mut self.out, entry).map_err(io::Error::from)?;
         Ok(())
     }
@@ -111,8 +112,8 @@ impl<W: Write> Writer<W> {
 
 /// Whether a text comes back from YAML as it went in: its readers may take any of these as, or make any of these, a line
 /// break, and refuse other controls.
-fn plain_in_yaml(text: &str) -> bool {
-    let changed =
+fn round_trips_in_yaml(text: &str) -> bool {
+    let is_unsafe =
         |c: char| (c.is_control() && !matches!(c, '\n' | '\t')) || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}');
-    !text.contains(changed)
+    !text.contains(is_unsafe)
 }

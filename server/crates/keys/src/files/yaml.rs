@@ -2,8 +2,8 @@
 
 use super::{
     ImportError,
-    fields::{Dialect, Fields, SHAPE},
-    read::{Sink, decode, too_expanded},
+    fields::{Dialect, Fields, SHAPE_ERROR},
+    read::{Sink, decode, expansion_error},
     tree::{self, Content, Node},
 };
 use crate::forms::yaml::{events, reason};
@@ -20,14 +20,14 @@ const NODE_SIZE: u64 = 8;
 
 /// A complete node with its size and height after alias expansion.
 #[derive(Clone)]
-struct Measured<'a> {
+struct MeasuredNode<'a> {
     node: Rc<Node<'a>>,
     size: u64,
     height: usize,
 }
 
 /// A collection whose end has not been read.
-struct Open<'a> {
+struct OpenCollection<'a> {
     line: u64,
     anchor: usize,
     is_map: bool,
@@ -40,58 +40,60 @@ struct Open<'a> {
 pub(super) fn read(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
     sink.bytes_left = tree::size_limit(text);
     let mut alias_budget = sink.bytes_left;
-    let mut anchors: HashMap<usize, Measured<'_>> = HashMap::new();
-    let mut open: Vec<Open<'_>> = Vec::new();
+    let mut anchors: HashMap<usize, MeasuredNode<'_>> = HashMap::new();
+    let mut open: Vec<OpenCollection<'_>> = Vec::new();
     // Nodes in memory, and those of them that anchors may keep alive.
     let (mut nodes, mut retained) = (0, 0);
     let mut has_anchor = false;
     for event in events(text) {
         let (event, span) = event.map_err(|error| {
-            let place = error.marker();
+            let position = error.marker();
             ImportError::at(
-                place.line() as u64,
-                format!("invalid YAML at column {}: {}.", place.col() + 1, reason(&error)),
+                position.line() as u64,
+                format!("invalid YAML at column {}: {}.", position.col() + 1, reason(&error)),
             )
         })?;
         let line = span.start.line() as u64;
-        let (anchor, done) = match event {
+        let (anchor, completed) = match event {
             Event::SequenceStart { anchor_id: anchor, .. } | Event::MappingStart { anchor_id: anchor, .. } => {
                 let is_map = matches!(event, Event::MappingStart { .. });
-                open.push(Open { line, anchor, is_map, children: Vec::new(), size: NODE_SIZE, height: 1 });
+                open.push(OpenCollection { line, anchor, is_map, children: Vec::new(), size: NODE_SIZE, height: 1 });
                 continue;
             }
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
-                let Some(Open { line, anchor, is_map, children, size, height }) = open.pop() else { continue };
+                let Some(OpenCollection { line, anchor, is_map, children, size, height }) = open.pop() else {
+                    continue;
+                };
                 let content = if is_map { map(children)? } else { Content::List(children) };
-                (anchor, Measured { node: Rc::new(Node { line, content }), size, height })
+                (anchor, MeasuredNode { node: Rc::new(Node { line, content }), size, height })
             }
             Event::Scalar { value, style, anchor_id, tag, .. } => {
                 let size = NODE_SIZE + value.len() as u64;
                 let content = scalar(value, style, tag.as_deref())
                     .ok_or_else(|| ImportError::at(line, "the !!binary value is not valid base64."))?;
-                (anchor_id, Measured { node: Rc::new(Node { line, content }), size, height: 0 })
+                (anchor_id, MeasuredNode { node: Rc::new(Node { line, content }), size, height: 0 })
             }
             Event::Alias { anchor_id, .. } => {
                 let target = anchors.get(&anchor_id).ok_or_else(|| ImportError::at(line, "the alias is recursive."))?;
-                alias_budget = alias_budget.checked_sub(target.size).ok_or_else(|| too_expanded(line))?;
+                alias_budget = alias_budget.checked_sub(target.size).ok_or_else(|| expansion_error(line))?;
                 (0, target.clone())
             }
             _ => continue,
         };
         nodes += 1;
-        tree::check_limits(line, nodes, open.len() + done.height)?;
+        tree::check_limits(line, nodes, open.len() + completed.height)?;
         if anchor != 0 {
-            anchors.insert(anchor, done.clone());
+            anchors.insert(anchor, completed.clone());
             has_anchor = true;
         }
         match open.as_mut_slice() {
-            [] => document(&done.node, sink)?,
+            [] => document(&completed.node, sink)?,
             // The items of a top-level list are emitted at once, so a long export needs little memory.
-            [Open { is_map: false, .. }] => record(&done.node, sink)?,
+            [OpenCollection { is_map: false, .. }] => record(&completed.node, sink)?,
             [.., parent] => {
-                parent.size += done.size;
-                parent.height = parent.height.max(done.height + 1);
-                parent.children.push(done.node);
+                parent.size += completed.size;
+                parent.height = parent.height.max(completed.height + 1);
+                parent.children.push(completed.node);
                 continue;
             }
         }
@@ -157,7 +159,7 @@ fn document(root: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
 }
 
 fn record(item: &Node<'_>, sink: &mut Sink<'_>) -> Result<(), ImportError> {
-    let Content::Map(entries) = &item.content else { return Err(sink.invalid(item.line, SHAPE)) };
+    let Content::Map(entries) = &item.content else { return Err(sink.invalid(item.line, SHAPE_ERROR)) };
     let mut fields = Fields::default();
     for (name, node) in entries {
         let content = match &node.content {

@@ -14,26 +14,26 @@ pub fn check(value: &[u8], syntax: Syntax) -> Result<(), FieldError> {
         Syntax::Json => "JSON",
         Syntax::Yaml => "YAML",
     };
-    let wrong = |why: String| FieldError { field: "value".into(), message: format!("Invalid {name}: {why}") };
+    let invalid = |reason: String| FieldError { field: "value".into(), message: format!("Invalid {name}: {reason}") };
     let text = std::str::from_utf8(value)
-        .map_err(|error| wrong(format!("invalid UTF-8 at byte offset {}", error.valid_up_to())))?;
+        .map_err(|error| invalid(format!("invalid UTF-8 at byte offset {}", error.valid_up_to())))?;
     match syntax {
         Syntax::Any => Ok(()),
-        Syntax::Json => json::parse(text).map_err(|error| wrong(json_words(&error))),
-        Syntax::Yaml => yaml::parse(text).map(|_| ()).map_err(|error| wrong(yaml_words(&error))),
+        Syntax::Json => json::parse(text).map_err(|error| invalid(json_error_message(&error))),
+        Syntax::Yaml => yaml::parse(text).map(|_| ()).map_err(|error| invalid(yaml_error_message(&error))),
     }
 }
 
 /// Place and reason of what is no JSON.
-fn json_words(error: &serde_json::Error) -> String {
+fn json_error_message(error: &serde_json::Error) -> String {
     format!("line {}, column {}: {}", error.line(), error.column(), json_reason(error))
 }
 
 /// The reason alone. serde_json's own words for syntax are fixed sentences; they do not hold what was read.
 fn json_reason(error: &serde_json::Error) -> String {
-    let said = error.to_string();
-    let said = said.split(" at line ").next().unwrap_or_default();
-    match said {
+    let message = error.to_string();
+    let message = message.split(" at line ").next().unwrap_or_default();
+    match message {
         "EOF while parsing a list" => "unterminated array".into(),
         "EOF while parsing an object" => "unterminated object".into(),
         "EOF while parsing a string" => "unterminated string".into(),
@@ -57,6 +57,6 @@ fn json_reason(error: &serde_json::Error) -> String {
 }
 
 /// Place and reason of what is no YAML.
-fn yaml_words(error: &granit_parser::ScanError) -> String {
+fn yaml_error_message(error: &granit_parser::ScanError) -> String {
     format!("line {}, column {}: {}", error.marker().line(), error.marker().col() + 1, yaml::reason(error))
 }

@@ -5,7 +5,7 @@
 use serde::de::IgnoredAny;
 
 /// Deeper documents are shown as text.
-const DEEPEST: usize = 512;
+const MAX_DEPTH: usize = 512;
 
 /// One token of JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,20 +24,20 @@ pub(crate) enum Token<'a> {
 
 /// The tokens of JSON.
 pub(crate) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
-    let mut at = 0;
+    let mut position = 0;
     std::iter::from_fn(move || {
         let bytes = text.as_bytes();
-        while matches!(bytes.get(at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
-            at += 1;
+        while matches!(bytes.get(position), Some(b' ' | b'\t' | b'\n' | b'\r')) {
+            position += 1;
         }
-        let start = at;
+        let start = position;
         let first = *bytes.get(start)?;
-        at = match first {
+        position = match first {
             b'"' => string_end(bytes, start),
             b'{' | b'[' | b'}' | b']' | b':' | b',' => start + 1,
             _ => {
-                let ends = |byte: &u8| b" \t\n\r{}[]:,\"".contains(byte);
-                bytes[start..].iter().position(ends).map_or(bytes.len(), |length| start + length)
+                let is_delimiter = |byte: &u8| b" \t\n\r{}[]:,\"".contains(byte);
+                bytes[start..].iter().position(is_delimiter).map_or(bytes.len(), |length| start + length)
             }
         };
         Some(match first {
@@ -45,19 +45,19 @@ pub(crate) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
             b'}' | b']' => Token::Close(char::from(first)),
             b':' => Token::Colon,
             b',' => Token::Comma,
-            _ => Token::Scalar(text.get(start..at)?),
+            _ => Token::Scalar(text.get(start..position)?),
         })
     })
 }
 
 /// The place after the quote that ends the string which begins at `start`.
 fn string_end(bytes: &[u8], start: usize) -> usize {
-    let mut at = start + 1;
-    while let Some(byte) = bytes.get(at) {
+    let mut position = start + 1;
+    while let Some(byte) = bytes.get(position) {
         match byte {
-            b'"' => return at + 1,
-            b'\\' => at += 2,
-            _ => at += 1,
+            b'"' => return position + 1,
+            b'\\' => position += 2,
+            _ => position += 1,
         }
     }
     bytes.len()
@@ -65,7 +65,7 @@ fn string_end(bytes: &[u8], start: usize) -> usize {
 
 /// Whether text is a JSON object or array that can be shown as such.
 pub(crate) fn is_document(text: &str) -> bool {
-    text.trim_start().starts_with(['{', '[']) && parse(text).is_ok() && depth(text) <= DEEPEST
+    text.trim_start().starts_with(['{', '[']) && parse(text).is_ok() && depth(text) <= MAX_DEPTH
 }
 
 /// Whether text is JSON; numbers of any size are.
@@ -78,39 +78,39 @@ pub(crate) fn parse(text: &str) -> Result<(), serde_json::Error> {
 }
 
 fn depth(text: &str) -> usize {
-    let (mut depth, mut deepest) = (0usize, 0);
+    let (mut depth, mut max_depth) = (0usize, 0);
     for token in tokens(text) {
         match token {
             Token::Open(_) => depth += 1,
             Token::Close(_) => depth = depth.saturating_sub(1),
             _ => {}
         }
-        deepest = deepest.max(depth);
+        max_depth = max_depth.max(depth);
     }
-    deepest
+    max_depth
 }
 
 /// JSON with one field or item a line, and whether something is missing because it would be longer than `most` bytes.
-pub(crate) fn indented(text: &str, most: usize) -> (String, bool) {
-    let mut out = String::with_capacity(text.len().min(most));
+pub(crate) fn indented(text: &str, max_bytes: usize) -> (String, bool) {
+    let mut out = String::with_capacity(text.len().min(max_bytes));
     let mut depth = 0usize;
-    let mut empty = false;
+    let mut just_opened = false;
     let new_line = |out: &mut String, depth: usize| {
         out.push('\n');
         out.extend(std::iter::repeat_n("  ", depth));
     };
     for token in tokens(text) {
-        if out.len() > most {
+        if out.len() > max_bytes {
             break;
         }
         if let Token::Close(close) = token {
             depth = depth.saturating_sub(1);
-            if !empty {
+            if !just_opened {
                 new_line(&mut out, depth);
             }
             out.push(close);
         } else {
-            if empty {
+            if just_opened {
                 new_line(&mut out, depth);
             }
             match token {
@@ -127,9 +127,9 @@ pub(crate) fn indented(text: &str, most: usize) -> (String, bool) {
                 Token::Close(_) => {}
             }
         }
-        empty = matches!(token, Token::Open(_));
+        just_opened = matches!(token, Token::Open(_));
     }
-    let cut = out.len() > most;
-    out.truncate(out.floor_char_boundary(most));
-    (out, cut)
+    let truncated = out.len() > max_bytes;
+    out.truncate(out.floor_char_boundary(max_bytes));
+    (out, truncated)
 }

@@ -3,8 +3,8 @@ use crate::index::meta_of;
 use flate2::{Compression, write::GzEncoder};
 use proptest::prelude::*;
 use quorate_domain::{
+    json_u64::JsonU64,
     keys::{Key, Syntax},
-    wide::Wide,
 };
 use quorate_etcd::Pair;
 use std::io::Write as _;
@@ -15,54 +15,61 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
     encoder.finish().expect("memory")
 }
 
-fn view(value: &[u8], asked: Option<Form>, all: bool) -> ValueView {
-    show(ValueView::masked(Key::raw("a"), meta_of(&Pair::default(), false), Wide(1)), value, asked, all)
+fn view(value: &[u8], requested: Option<ValueFormat>, full_view: bool) -> ValueView {
+    render(ValueView::masked(Key::raw("a"), meta_of(&Pair::default(), false), JsonU64(1)), value, requested, full_view)
 }
 
-fn detected(value: &[u8]) -> Form {
+fn detected(value: &[u8]) -> ValueFormat {
     view(value, None, false).detected
 }
 
 #[test]
-fn values_are_detected_as_what_a_person_would_call_them() {
-    assert_eq!(detected(b""), Form::Text);
-    assert_eq!(detected(b"hello: there"), Form::Text);
-    assert_eq!(detected(b"17"), Form::Text);
-    assert_eq!(detected(b"\"text\""), Form::Text);
-    assert_eq!(detected(b" {\"a\": 1}"), Form::Json);
-    assert_eq!(detected(b"[]"), Form::Json);
-    assert_eq!(detected(b"{\"a\": 1"), Form::Text);
-    assert_eq!(detected(b"a: 1\nb:\n  - x\n"), Form::Yaml);
-    assert_eq!(detected(b"---\n- a\n- b\n---\n- c\n"), Form::Yaml);
-    assert_eq!(detected(b"Some words,\nand more - of them"), Form::Text);
-    assert_eq!(detected(b"a\0b"), Form::Hex);
-    assert_eq!(detected(b"\xff\xfe"), Form::Hex);
+fn detects_text_json_yaml_and_binary() {
+    assert_eq!(detected(b""), ValueFormat::Text);
+    assert_eq!(detected(b"hello: there"), ValueFormat::Text);
+    assert_eq!(detected(b"17"), ValueFormat::Text);
+    assert_eq!(detected(b"\"text\""), ValueFormat::Text);
+    assert_eq!(detected(b" {\"a\": 1}"), ValueFormat::Json);
+    assert_eq!(detected(b"[]"), ValueFormat::Json);
+    assert_eq!(detected(b"{\"a\": 1"), ValueFormat::Text);
+    assert_eq!(detected(b"a: 1\nb:\n  - x\n"), ValueFormat::Yaml);
+    assert_eq!(detected(b"---\n- a\n- b\n---\n- c\n"), ValueFormat::Yaml);
+    assert_eq!(detected(b"Some words,\nand more - of them"), ValueFormat::Text);
+    assert_eq!(detected(b"a\0b"), ValueFormat::Hex);
+    assert_eq!(detected(b"\xff\xfe"), ValueFormat::Hex);
 }
 
 #[test]
 fn only_forms_that_apply_are_offered() {
     let forms = |value: &[u8]| view(value, None, false).forms;
-    assert_eq!(forms(b"\xff"), [Form::Hex, Form::Base64]);
-    assert_eq!(forms(b"x"), [Form::Text, Form::Hex, Form::Base64]);
-    assert_eq!(forms(b"a\0"), [Form::Text, Form::Hex, Form::Base64]);
-    assert_eq!(forms(b"{}"), [Form::Text, Form::Json, Form::Tree, Form::Hex, Form::Base64]);
-    assert_eq!(forms(b"a: 1\nb: 2"), [Form::Text, Form::Yaml, Form::Hex, Form::Base64]);
-    assert_eq!(view(b"\xff", Some(Form::Json), false).form, Form::Hex);
+    assert_eq!(forms(b"\xff"), [ValueFormat::Hex, ValueFormat::Base64]);
+    assert_eq!(forms(b"x"), [ValueFormat::Text, ValueFormat::Hex, ValueFormat::Base64]);
+    assert_eq!(forms(b"a\0"), [ValueFormat::Text, ValueFormat::Hex, ValueFormat::Base64]);
+    assert_eq!(
+        forms(b"{}"),
+        [ValueFormat::Text, ValueFormat::Json, ValueFormat::Tree, ValueFormat::Hex, ValueFormat::Base64]
+    );
+    assert_eq!(forms(b"a: 1\nb: 2"), [ValueFormat::Text, ValueFormat::Yaml, ValueFormat::Hex, ValueFormat::Base64]);
+    assert_eq!(view(b"\xff", Some(ValueFormat::Json), false).form, ValueFormat::Hex);
 }
 
 #[test]
 fn json_keeps_its_numbers_its_order_and_repeated_fields() {
-    let shown = view(br#"{"z":18446744073709551615,"a":[1.0,1e400,{}],"z":"a,{b\"","e":[]}"#, Some(Form::Json), false);
+    let rendered =
+        view(br#"{"z":18446744073709551615,"a":[1.0,1e400,{}],"z":"a,{b\"","e":[]}"#, Some(ValueFormat::Json), false);
     let expected = "{\n  \"z\": 18446744073709551615,\n  \"a\": [\n    1.0,\n    1e400,\n    {}\n  ],\n  \"z\": \"a,{b\\\"\",\n  \"e\": []\n}";
-    assert_eq!(shown.text, expected);
-    assert!(!shown.cut && shown.is_text);
+    assert_eq!(rendered.text, expected);
+    assert!(!rendered.truncated && rendered.is_text);
 }
 
 #[test]
 fn a_tree_has_a_line_for_every_field_and_item() {
-    let shown = view(br#"{"a":{"b":[true,"x"]},"c":1.0}"#, Some(Form::Tree), false);
-    let lines: Vec<_> =
-        shown.tree.iter().map(|line| (line.depth, line.name.as_str(), line.value.as_str(), line.opens)).collect();
+    let rendered = view(br#"{"a":{"b":[true,"x"]},"c":1.0}"#, Some(ValueFormat::Tree), false);
+    let lines: Vec<_> = rendered
+        .tree
+        .iter()
+        .map(|line| (line.depth, line.name.as_str(), line.value.as_str(), line.has_children))
+        .collect();
     let expected = [
         (0, "", "{2}", true),
         (1, "a", "{1}", true),
@@ -72,53 +79,53 @@ fn a_tree_has_a_line_for_every_field_and_item() {
         (1, "c", "1.0", false),
     ];
     assert_eq!(lines, expected);
-    assert_eq!(shown.text, "");
+    assert_eq!(rendered.text, "");
 }
 
 #[test]
-fn a_tree_that_is_too_long_is_cut_and_still_counts_what_it_holds() {
+fn long_tree_is_truncated_but_counts_all_items() {
     let items = vec!["1"; 6000].join(",");
-    let shown = view(format!("[{items}]").as_bytes(), Some(Form::Tree), true);
-    assert_eq!(shown.tree.len(), TREE_LINES);
-    assert_eq!(shown.tree[0].value, "[6000]");
-    assert!(shown.cut);
+    let rendered = view(format!("[{items}]").as_bytes(), Some(ValueFormat::Tree), true);
+    assert_eq!(rendered.tree.len(), MAX_TREE_LINES);
+    assert_eq!(rendered.tree[0].value, "[6000]");
+    assert!(rendered.truncated);
 }
 
 #[test]
-fn documents_that_are_very_deep_are_text() {
+fn deeply_nested_documents_are_shown_as_text() {
     let deep = "[".repeat(500_000) + &"]".repeat(500_000);
-    let shown = view(deep.as_bytes(), None, false);
-    assert_eq!(shown.detected, Form::Text);
-    assert!(shown.cut && shown.text.len() == PREVIEW);
+    let rendered = view(deep.as_bytes(), None, false);
+    assert_eq!(rendered.detected, ValueFormat::Text);
+    assert!(rendered.truncated && rendered.text.len() == PREVIEW_BYTES);
     assert_eq!(check(deep.as_bytes(), Syntax::Json), Ok(()));
     assert!(check("[\n".repeat(100_000).as_bytes(), Syntax::Yaml).is_err());
 }
 
 #[test]
-fn gzip_is_opened_and_what_is_stored_is_no_text() {
-    let shown = view(&gzip(b"{\"a\": 1}"), None, false);
-    assert!(shown.gzip && !shown.is_text && !shown.cut);
-    assert_eq!((shown.detected, shown.text.as_str()), (Form::Json, "{\n  \"a\": 1\n}"));
+fn gzip_is_decompressed_and_not_editable_as_text() {
+    let rendered = view(&gzip(b"{\"a\": 1}"), None, false);
+    assert!(rendered.gzip && !rendered.is_text && !rendered.truncated);
+    assert_eq!((rendered.detected, rendered.text.as_str()), (ValueFormat::Json, "{\n  \"a\": 1\n}"));
 }
 
 #[test]
-fn base64_gives_the_stored_bytes_back_and_not_what_is_inside_of_them() {
+fn base64_encodes_the_stored_bytes_without_decompressing() {
     let decoded = |view: ValueView| base64::engine::general_purpose::STANDARD.decode(view.text).expect("base64");
     let bomb = gzip(&vec![b'a'; 8 * 1024 * 1024]);
     for value in [gzip(b"{\"a\": 1}"), bomb, b"\x1f\x8b\x08 broken".to_vec(), b"a\r\nb".to_vec(), vec![0xff, 0]] {
-        let shown = view(&value, Some(Form::Base64), true);
-        assert_eq!((shown.form, shown.cut), (Form::Base64, false));
-        assert!(decoded(shown) == value);
+        let rendered = view(&value, Some(ValueFormat::Base64), true);
+        assert_eq!((rendered.form, rendered.truncated), (ValueFormat::Base64, false));
+        assert!(decoded(rendered) == value);
     }
 }
 
 #[test]
-fn gzip_that_is_broken_is_shown_as_bytes_and_a_bomb_is_cut() {
-    let packed = gzip(b"some text");
-    let broken = view(&packed[..packed.len() - 3], None, false);
-    assert_eq!((broken.gzip, broken.detected), (false, Form::Hex));
+fn invalid_gzip_is_shown_as_hex_and_a_gzip_bomb_is_truncated() {
+    let compressed = gzip(b"some text");
+    let broken = view(&compressed[..compressed.len() - 3], None, false);
+    assert_eq!((broken.gzip, broken.detected), (false, ValueFormat::Hex));
     let bomb = view(&gzip(&vec![b'a'; 8 * 1024 * 1024]), None, true);
-    assert!(bomb.gzip && bomb.cut);
+    assert!(bomb.gzip && bomb.truncated);
     assert_eq!(bomb.text.len(), 4 << 20);
 }
 
@@ -126,10 +133,10 @@ fn gzip_that_is_broken_is_shown_as_bytes_and_a_bomb_is_cut() {
 fn yaml_aliases_and_tag_directives_are_not_expanded() {
     let levels: String = (1..60).map(|n| format!("a{n}: &a{n} [*a{0}, *a{0}]\n", n - 1)).collect();
     let aliases = format!("a0: &a0 x\n{levels}");
-    assert_eq!(view(aliases.as_bytes(), None, false).detected, Form::Yaml);
+    assert_eq!(view(aliases.as_bytes(), None, false).detected, ValueFormat::Yaml);
     // Each tag would copy the prefix.
     let tags = format!("%TAG ! {}\n---\n{}", "x".repeat(10_000), "- !a\n".repeat(1000));
-    assert_eq!(view(tags.as_bytes(), None, false).detected, Form::Text);
+    assert_eq!(view(tags.as_bytes(), None, false).detected, ValueFormat::Text);
     assert!(check(tags.as_bytes(), Syntax::Yaml).is_err());
 }
 
@@ -137,22 +144,22 @@ fn yaml_aliases_and_tag_directives_are_not_expanded() {
 fn a_value_above_the_default_request_size_can_be_checked_and_edited() {
     let value = format!("a: {}\n", "x".repeat(5 << 20));
     assert_eq!(check(value.as_bytes(), Syntax::Yaml), Ok(()));
-    assert!(!view(value.as_bytes(), Some(Form::Text), true).cut);
+    assert!(!view(value.as_bytes(), Some(ValueFormat::Text), true).truncated);
 }
 
 #[test]
-fn a_first_look_is_short_and_all_is_more() {
+fn preview_is_truncated_and_the_full_view_is_not() {
     let value = "é".repeat(300 * 1024);
-    let first = view(value.as_bytes(), None, false);
-    assert_eq!((first.text.len(), first.cut), (PREVIEW, true));
-    let all = view(value.as_bytes(), None, true);
-    assert!(!all.cut && all.text == value);
-    let hex = view(value.as_bytes(), Some(Form::Hex), false);
-    assert!(hex.cut && hex.text.len() <= PREVIEW);
+    let initial = view(value.as_bytes(), None, false);
+    assert_eq!((initial.text.len(), initial.truncated), (PREVIEW_BYTES, true));
+    let full = view(value.as_bytes(), None, true);
+    assert!(!full.truncated && full.text == value);
+    let hex = view(value.as_bytes(), Some(ValueFormat::Hex), false);
+    assert!(hex.truncated && hex.text.len() <= PREVIEW_BYTES);
 }
 
 #[test]
-fn text_that_an_edit_would_change_is_not_offered_as_text_to_edit() {
+fn text_that_an_edit_would_alter_is_not_editable() {
     let is_text = |value: &[u8]| view(value, None, false).is_text;
     assert!(is_text(b"a\nb\tc") && is_text("שלום 🔑".as_bytes()) && is_text(b""));
     assert!(is_text(b"a\r\nb") && !is_text(b"a\r\nb\n") && !is_text(b"a\rb"));
@@ -161,14 +168,14 @@ fn text_that_an_edit_would_change_is_not_offered_as_text_to_edit() {
 
 #[test]
 fn hex_has_offset_bytes_and_ascii() {
-    let shown = view(b"0123456789abcdef\x00\xffz", Some(Form::Hex), false).text;
+    let rendered = view(b"0123456789abcdef\x00\xffz", Some(ValueFormat::Hex), false).text;
     let expected = "00000000  30 31 32 33 34 35 36 37  38 39 61 62 63 64 65 66  |0123456789abcdef|\n\
                     00000010  00 ff 7a                                          |..z|\n";
-    assert_eq!(shown, expected);
+    assert_eq!(rendered, expected);
 }
 
 #[test]
-fn what_is_wrong_is_told_with_its_place_and_without_the_value() {
+fn syntax_error_has_the_position_but_not_the_value() {
     let message = |value: &str, syntax| check(value.as_bytes(), syntax).map_err(|error| error.message);
     assert_eq!(message("{\"a\": 1}", Syntax::Json), Ok(()));
     assert_eq!(message("a: [1, 2]\nb: x", Syntax::Yaml), Ok(()));
@@ -181,16 +188,19 @@ fn what_is_wrong_is_told_with_its_place_and_without_the_value() {
 }
 
 #[test]
-fn an_excerpt_is_one_safe_line_around_the_place() {
+fn excerpt_is_one_safe_line_around_the_match() {
     let value = format!("{}needle\n\u{202e}after{}", "x".repeat(500), "é".repeat(500));
-    let shown = excerpt(value.as_bytes(), 500..506);
-    assert!(shown.starts_with('…') && shown.ends_with('…') && shown.contains("needle \u{fffd}after"), "{shown}");
-    assert_eq!(shown.chars().count(), 120);
+    let rendered = excerpt(value.as_bytes(), 500..506);
+    assert!(
+        rendered.starts_with('…') && rendered.ends_with('…') && rendered.contains("needle \u{fffd}after"),
+        "{rendered}"
+    );
+    assert_eq!(rendered.chars().count(), 120);
     assert_eq!(excerpt(b"short", 0..2), "short");
 }
 
 #[test]
-fn a_preview_is_the_beginning_of_text_and_nothing_of_bytes() {
+fn preview_shows_the_start_of_text_and_nothing_for_binary() {
     assert_eq!(preview("ab\ncd🔑".as_bytes(), 4), "ab …");
     assert_eq!(preview("ab\ncd".as_bytes(), 5), "ab cd");
     assert_eq!(preview(b"ab\xff", 5), "");
@@ -221,10 +231,10 @@ fn any_json() -> impl Strategy<Value = String> {
 proptest! {
     #[test]
     fn indenting_changes_no_token(text in any_json()) {
-        let (indented, cut) = json::indented(&text, usize::MAX);
-        prop_assert!(!cut);
-        let of = |text: &str| json::tokens(text).map(|token| format!("{token:?}")).collect::<Vec<_>>();
-        prop_assert_eq!(of(&text), of(&indented));
+        let (indented, truncated) = json::indented(&text, usize::MAX);
+        prop_assert!(!truncated);
+        let tokens_of = |text: &str| json::tokens(text).map(|token| format!("{token:?}")).collect::<Vec<_>>();
+        prop_assert_eq!(tokens_of(&text), tokens_of(&indented));
         let value = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
         prop_assert_eq!(value(&text), value(&indented));
         prop_assert!(json::parse(&indented).is_ok());
@@ -232,10 +242,10 @@ proptest! {
     }
 
     #[test]
-    fn no_value_is_too_strange_to_look_at(value in proptest::collection::vec(any::<u8>(), 0..300), from in 0usize..400, length in 0usize..400) {
-        for form in Form::ALL.map(Some).into_iter().chain([None]) {
-            let shown = view(&value, form, false);
-            prop_assert!(shown.forms.contains(&shown.form) && shown.forms.contains(&shown.detected));
+    fn arbitrary_bytes_can_be_rendered(value in proptest::collection::vec(any::<u8>(), 0..300), from in 0usize..400, length in 0usize..400) {
+        for form in ValueFormat::ALL.map(Some).into_iter().chain([None]) {
+            let rendered = view(&value, form, false);
+            prop_assert!(rendered.forms.contains(&rendered.form) && rendered.forms.contains(&rendered.detected));
         }
         let line = excerpt(&value, from..from + length);
         prop_assert!(line.chars().count() <= 120 && !line.contains(char::is_control));
@@ -243,22 +253,22 @@ proptest! {
     }
 
     #[test]
-    fn no_text_is_too_strange_to_look_at(value in "[\\[\\]{}\",:\\\\ \n\r\t0-9ae.&*!|>#'-]{0,60}") {
-        for form in Form::ALL {
-            let shown = view(value.as_bytes(), Some(form), true);
-            prop_assert!(shown.forms.contains(&shown.form));
+    fn arbitrary_text_can_be_rendered_and_checked(value in "[\\[\\]{}\",:\\\\ \n\r\t0-9ae.&*!|>#'-]{0,60}") {
+        for form in ValueFormat::ALL {
+            let rendered = view(value.as_bytes(), Some(form), true);
+            prop_assert!(rendered.forms.contains(&rendered.form));
         }
         for syntax in [Syntax::Json, Syntax::Yaml] {
             prop_assert!(check(value.as_bytes(), syntax).is_ok_and(|()| true) || check(value.as_bytes(), syntax).is_err_and(|error| error.field == "value"));
         }
-        let cut = gzip(value.as_bytes());
-        prop_assert!(view(&cut, None, false).gzip);
+        let compressed = gzip(value.as_bytes());
+        prop_assert!(view(&compressed, None, false).gzip);
     }
 
     #[test]
-    fn the_scanner_takes_what_is_no_json(text in ".{0,60}", most in 0usize..50) {
-        prop_assert!(json::indented(&text, most).0.len() <= most);
-        let (lines, _) = tree::lines(&text, 10, most);
+    fn tokenizer_accepts_invalid_json(text in ".{0,60}", max_bytes in 0usize..50) {
+        prop_assert!(json::indented(&text, max_bytes).0.len() <= max_bytes);
+        let (lines, _) = tree::lines(&text, 10, max_bytes);
         prop_assert!(lines.len() <= 10);
     }
 }

@@ -2,49 +2,55 @@
 //! so many bytes; what something holds is counted to its end even where its lines are left out.
 
 use super::{
-    beginning,
     json::{Token, tokens},
+    truncate_text,
 };
 use quorate_domain::keys::TreeLine;
 
 /// Bytes of a name or a scalar that a line shows.
-const LONGEST: usize = 2000;
+const MAX_TEXT_BYTES: usize = 2000;
 
 /// An object or array that is being gone through.
-struct Open {
+struct OpenCollection {
     /// Its line, where it has one.
     line: Option<usize>,
     /// It has fields, not items.
-    object: bool,
+    is_object: bool,
     /// Fields or items so far.
     count: u64,
 }
 
 /// The tree while it grows.
-struct Tree<'a> {
+struct TreeBuilder<'a> {
     lines: Vec<TreeLine>,
-    open: Vec<Open>,
+    open: Vec<OpenCollection>,
     /// The name of the field whose value comes next.
     name: Option<&'a str>,
     lines_left: usize,
     bytes_left: usize,
-    cut: bool,
+    truncated: bool,
 }
 
 /// The lines of JSON, at most `most_lines` and about `most` bytes, and whether something is missing.
-pub(super) fn lines(text: &str, most_lines: usize, most: usize) -> (Vec<TreeLine>, bool) {
-    let mut tree =
-        Tree { lines: Vec::new(), open: Vec::new(), name: None, lines_left: most_lines, bytes_left: most, cut: false };
+pub(super) fn lines(text: &str, max_lines: usize, max_bytes: usize) -> (Vec<TreeLine>, bool) {
+    let mut tree = TreeBuilder {
+        lines: Vec::new(),
+        open: Vec::new(),
+        name: None,
+        lines_left: max_lines,
+        bytes_left: max_bytes,
+        truncated: false,
+    };
     for token in tokens(text) {
-        tree.take(token);
+        tree.push_token(token);
     }
-    (tree.lines, tree.cut)
+    (tree.lines, tree.truncated)
 }
 
-impl<'a> Tree<'a> {
-    fn take(&mut self, token: Token<'a>) {
+impl<'a> TreeBuilder<'a> {
+    fn push_token(&mut self, token: Token<'a>) {
         match token {
-            Token::Scalar(name) if self.name.is_none() && self.open.last().is_some_and(|open| open.object) => {
+            Token::Scalar(name) if self.name.is_none() && self.open.last().is_some_and(|open| open.is_object) => {
                 self.name = Some(name);
             }
             Token::Scalar(scalar) => {
@@ -52,7 +58,7 @@ impl<'a> Tree<'a> {
             }
             Token::Open(bracket) => {
                 let line = self.add("", true);
-                self.open.push(Open { line, object: bracket == '{', count: 0 });
+                self.open.push(OpenCollection { line, is_object: bracket == '{', count: 0 });
             }
             Token::Close(_) => self.close(),
             Token::Colon | Token::Comma => {}
@@ -68,20 +74,20 @@ impl<'a> Tree<'a> {
             open.count += 1;
         }
         let name = match (field, number) {
-            (Some(field), _) => self.short(field.get(1..field.len().saturating_sub(1)).unwrap_or_default()),
+            (Some(field), _) => self.shorten(field.get(1..field.len().saturating_sub(1)).unwrap_or_default()),
             (None, Some(number)) => number.to_string(),
             (None, None) => String::new(),
         };
-        let value = self.short(value);
+        let value = self.shorten(value);
         let bytes = name.len() + value.len();
         if self.lines_left == 0 || self.bytes_left < bytes {
-            self.cut = true;
+            self.truncated = true;
             self.lines_left = 0;
             return None;
         }
         self.lines_left -= 1;
         self.bytes_left -= bytes;
-        self.lines.push(TreeLine { depth, name, value, opens });
+        self.lines.push(TreeLine { depth, name, value, has_children: opens });
         Some(self.lines.len() - 1)
     }
 
@@ -89,17 +95,17 @@ impl<'a> Tree<'a> {
         let Some(closed) = self.open.pop() else { return };
         if let Some(line) = closed.line.and_then(|line| self.lines.get_mut(line)) {
             let count = closed.count;
-            line.value = if closed.object { format!("{{{count}}}") } else { format!("[{count}]") };
-            line.opens = count > 0;
+            line.value = if closed.is_object { format!("{{{count}}}") } else { format!("[{count}]") };
+            line.has_children = count > 0;
         }
     }
 
-    fn short(&mut self, text: &str) -> String {
-        let kept = beginning(text, LONGEST);
-        if kept.len() == text.len() {
+    fn shorten(&mut self, text: &str) -> String {
+        let visible = truncate_text(text, MAX_TEXT_BYTES);
+        if visible.len() == text.len() {
             return text.to_owned();
         }
-        self.cut = true;
-        format!("{kept}…")
+        self.truncated = true;
+        format!("{visible}…")
     }
 }

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 /// What is known of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Meta {
+pub struct IndexedMeta {
     pub mod_revision: u64,
     pub create_revision: u64,
     pub version: u64,
@@ -25,13 +25,13 @@ pub struct Block {
 
 /// A block that was read: keys lie end to end.
 #[derive(Default)]
-pub struct Keys {
+pub struct DecodedKeys {
     bytes: Vec<u8>,
     ends: Vec<usize>,
-    metas: Vec<Meta>,
+    metas: Vec<IndexedMeta>,
 }
 
-impl Keys {
+impl DecodedKeys {
     pub fn len(&self) -> usize {
         self.ends.len()
     }
@@ -42,16 +42,16 @@ impl Keys {
     }
 
     /// Parts of about as many keys each, of at most `count` keys and `bytes` bytes; one key can have more.
-    pub fn parts(&self, count: usize, bytes: usize) -> Vec<Range<usize>> {
-        let pieces = self.len().div_ceil(count.max(1));
+    pub fn split_ranges(&self, max_keys: usize, max_bytes: usize) -> Vec<Range<usize>> {
+        let pieces = self.len().div_ceil(max_keys.max(1));
         let mut parts = Vec::with_capacity(pieces);
         for piece in 0..pieces {
             let (first, to) = (self.len() * piece / pieces, self.len() * (piece + 1) / pieces);
             let mut from = first;
-            for at in first + 1..to {
-                if self.ends[at] - self.start(from) > bytes {
-                    parts.push(from..at);
-                    from = at;
+            for index in first + 1..to {
+                if self.ends[index] - self.start(from) > max_bytes {
+                    parts.push(from..index);
+                    from = index;
                 }
             }
             parts.push(from..to);
@@ -65,22 +65,22 @@ impl Keys {
         self.metas.clear();
     }
 
-    pub fn push(&mut self, key: &[u8], meta: Meta) {
+    pub fn push(&mut self, key: &[u8], meta: IndexedMeta) {
         self.bytes.extend_from_slice(key);
         self.ends.push(self.bytes.len());
         self.metas.push(meta);
     }
 
-    fn start(&self, at: usize) -> usize {
-        at.checked_sub(1).map_or(0, |before| self.ends[before])
+    fn start(&self, index: usize) -> usize {
+        index.checked_sub(1).map_or(0, |previous| self.ends[previous])
     }
 
-    pub fn key(&self, at: usize) -> &[u8] {
-        &self.bytes[self.start(at)..self.ends[at]]
+    pub fn key(&self, index: usize) -> &[u8] {
+        &self.bytes[self.start(index)..self.ends[index]]
     }
 
-    pub fn meta(&self, at: usize) -> Meta {
-        self.metas[at]
+    pub fn meta(&self, index: usize) -> IndexedMeta {
+        self.metas[index]
     }
 
     /// Where the first key is that is not before `key`; `len` where there is none.
@@ -96,12 +96,12 @@ impl Keys {
 
 impl Block {
     /// Writes a part of `keys`.
-    pub fn encode(keys: &Keys, part: Range<usize>) -> Self {
+    pub fn encode(keys: &DecodedKeys, part: Range<usize>) -> Self {
         let mut data = Vec::with_capacity(part.len() * 32);
-        let mut before: &[u8] = &[];
-        for at in part.clone() {
-            let (key, meta) = (keys.key(at), keys.meta(at));
-            let shared = before.iter().zip(key).take_while(|(a, b)| a == b).count();
+        let mut previous: &[u8] = &[];
+        for index in part.clone() {
+            let (key, meta) = (keys.key(index), keys.meta(index));
+            let shared = previous.iter().zip(key).take_while(|(a, b)| a == b).count();
             encode_varint(shared as u64, &mut data);
             encode_varint((key.len() - shared) as u64, &mut data);
             data.extend_from_slice(&key[shared..]);
@@ -110,41 +110,41 @@ impl Block {
             encode_varint(meta.version, &mut data);
             encode_varint(meta.lease, &mut data);
             encode_varint(meta.size.map_or(0, |size| size.saturating_add(1)), &mut data);
-            before = key;
+            previous = key;
         }
         Self { data: data.into_boxed_slice(), count: part.len() }
     }
 
     /// Reads all of it into `keys`, behind what is there.
-    pub fn decode(&self, keys: &mut Keys) {
+    pub fn decode(&self, keys: &mut DecodedKeys) {
         let mut data = &*self.data;
-        let mut before = keys.bytes.len();
+        let mut previous_start = keys.bytes.len();
         for _ in 0..self.count {
-            let (shared, rest) = (length(&mut data), length(&mut data));
+            let (shared, suffix_length) = (read_length(&mut data), read_length(&mut data));
             let start = keys.bytes.len();
-            keys.bytes.extend_from_within(before..before + shared);
-            let (suffix, after) = data.split_at(rest);
+            keys.bytes.extend_from_within(previous_start..previous_start + shared);
+            let (suffix, after) = data.split_at(suffix_length);
             keys.bytes.extend_from_slice(suffix);
             data = after;
             keys.ends.push(keys.bytes.len());
-            let mod_revision = number(&mut data);
-            keys.metas.push(Meta {
+            let mod_revision = read_varint(&mut data);
+            keys.metas.push(IndexedMeta {
                 mod_revision,
-                create_revision: mod_revision.wrapping_sub(number(&mut data)),
-                version: number(&mut data),
-                lease: number(&mut data),
-                size: number(&mut data).checked_sub(1),
+                create_revision: mod_revision.wrapping_sub(read_varint(&mut data)),
+                version: read_varint(&mut data),
+                lease: read_varint(&mut data),
+                size: read_varint(&mut data).checked_sub(1),
             });
-            before = start;
+            previous_start = start;
         }
     }
 
     /// Its first key, which shares nothing with another.
     pub fn first(&self) -> &[u8] {
         let mut data = &*self.data;
-        let _shared = length(&mut data);
-        let rest = length(&mut data);
-        &data[..rest]
+        let _shared = read_length(&mut data);
+        let key_length = read_length(&mut data);
+        &data[..key_length]
     }
 
     pub fn count(&self) -> usize {
@@ -157,12 +157,12 @@ impl Block {
 }
 
 /// A number that [`Block::encode`] wrote.
-fn number(data: &mut &[u8]) -> u64 {
+fn read_varint(data: &mut &[u8]) -> u64 {
     decode_varint(data).unwrap_or_default()
 }
 
-fn length(data: &mut &[u8]) -> usize {
-    usize::try_from(number(data)).unwrap_or_default()
+fn read_length(data: &mut &[u8]) -> usize {
+    usize::try_from(read_varint(data)).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -170,11 +170,11 @@ mod tests {
     use super::*;
     use proptest::{collection::btree_map, collection::vec, prelude::*};
 
-    fn meta() -> impl Strategy<Value = Meta> {
+    fn meta() -> impl Strategy<Value = IndexedMeta> {
         let number = || prop_oneof![0..1000_u64, any::<u64>()];
         let size = proptest::option::of(prop_oneof![Just(0), 0..u64::MAX]);
         (number(), number(), number(), number(), size).prop_map(
-            |(mod_revision, create_revision, version, lease, size)| Meta {
+            |(mod_revision, create_revision, version, lease, size)| IndexedMeta {
                 mod_revision,
                 create_revision,
                 version,
@@ -186,22 +186,22 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(written in btree_map(vec(0..4_u8, 0..6), meta(), 1..40)) {
-            let mut keys = Keys::default();
+        fn block_round_trips(written in btree_map(vec(0..4_u8, 0..6), meta(), 1..40)) {
+            let mut keys = DecodedKeys::default();
             written.iter().for_each(|(key, meta)| keys.push(key, *meta));
             let block = Block::encode(&keys, 0..keys.len());
-            let mut read = Keys::default();
-            block.decode(&mut read);
-            let again: Vec<(Vec<u8>, Meta)> = (0..read.len()).map(|at| (read.key(at).to_vec(), read.meta(at))).collect();
+            let mut decoded = DecodedKeys::default();
+            block.decode(&mut decoded);
+            let entries: Vec<(Vec<u8>, IndexedMeta)> = (0..decoded.len()).map(|index| (decoded.key(index).to_vec(), decoded.meta(index))).collect();
             prop_assert_eq!(block.first(), keys.key(0));
-            prop_assert_eq!(again, written.into_iter().collect::<Vec<_>>());
+            prop_assert_eq!(entries, written.into_iter().collect::<Vec<_>>());
         }
 
         #[test]
-        fn parts_lie_end_to_end_and_none_is_too_large(lengths in vec(0..9_usize, 0..60), count in 1..9_usize, bytes in 1..20_usize) {
-            let mut keys = Keys::default();
-            lengths.iter().for_each(|length| keys.push(&vec![b'k'; *length], Meta::default()));
-            let parts = keys.parts(count, bytes);
+        fn split_ranges_are_contiguous_and_within_limits(lengths in vec(0..9_usize, 0..60), count in 1..9_usize, bytes in 1..20_usize) {
+            let mut keys = DecodedKeys::default();
+            lengths.iter().for_each(|length| keys.push(&vec![b'k'; *length], IndexedMeta::default()));
+            let parts = keys.split_ranges(count, bytes);
             let all: Vec<usize> = parts.iter().cloned().flatten().collect();
             prop_assert_eq!(all, (0..keys.len()).collect::<Vec<_>>());
             for part in parts {
@@ -211,10 +211,10 @@ mod tests {
         }
 
         #[test]
-        fn the_lower_bound_is_the_first_that_is_not_before(written in btree_map(vec(0..4_u8, 0..4), Just(Meta::default()), 0..20), asked in vec(0..4_u8, 0..4)) {
-            let mut keys = Keys::default();
+        fn lower_bound_finds_the_first_key_not_less_than_the_target(written in btree_map(vec(0..4_u8, 0..4), Just(IndexedMeta::default()), 0..20), target in vec(0..4_u8, 0..4)) {
+            let mut keys = DecodedKeys::default();
             written.iter().for_each(|(key, meta)| keys.push(key, *meta));
-            prop_assert_eq!(keys.lower_bound(&asked), written.keys().filter(|key| **key < asked).count());
+            prop_assert_eq!(keys.lower_bound(&target), written.keys().filter(|key| **key < target).count());
         }
     }
 }

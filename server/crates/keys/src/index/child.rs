@@ -24,7 +24,7 @@ pub(crate) fn child<'a>(key: &'a [u8], prefix: &[u8], separator: &[u8]) -> Child
         from = separator.len();
     }
     match memmem::find(&key[from..], separator) {
-        Some(at) => Child::Folder(&key[..from + at + separator.len()]),
+        Some(offset) => Child::Folder(&key[..from + offset + separator.len()]),
         None => Child::Key,
     }
 }
@@ -32,8 +32,8 @@ pub(crate) fn child<'a>(key: &'a [u8], prefix: &[u8], separator: &[u8]) -> Child
 /// The first key that may follow an entry; none when nothing can.
 pub(crate) fn skip_after(name: &Key, prefix: &[u8], separator: &[u8]) -> Option<Vec<u8>> {
     match child(name.as_bytes(), prefix, separator) {
-        Child::Folder(_) => name.end().map(|end| end.0),
-        Child::Key => Some(name.next().0),
+        Child::Folder(_) => name.prefix_end().map(|end| end.0),
+        Child::Key => Some(name.successor().0),
     }
 }
 
@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_ends_with_the_next_separator() {
+    fn folder_name_ends_at_the_next_separator() {
         assert_eq!(name("/a/b/c", "/a/"), Child::Folder(b"/a/b/"));
         assert_eq!(name("/a/b", "/a/"), Child::Key);
         assert_eq!(name("/a/b/", "/a/"), Child::Folder(b"/a/b/"));
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn at_the_top_the_first_separator_ends_nothing() {
+    fn leading_separator_does_not_end_a_top_level_folder() {
         assert_eq!(name("/service/a", ""), Child::Folder(b"/service/"));
         assert_eq!(name("/", ""), Child::Key);
         assert_eq!(name("//a", ""), Child::Folder(b"//"));
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_folder_comes_what_is_not_in_it() {
+    fn skip_after_skips_the_content_of_a_folder() {
         assert_eq!(skip_after(&Key::raw("/a/b/"), b"/a/", b"/"), Some(b"/a/b0".to_vec()));
         assert_eq!(skip_after(&Key::raw("/a/b"), b"/a/", b"/"), Some(b"/a/b\0".to_vec()));
         assert_eq!(skip_after(&Key(vec![0xff, 0xff]), b"", b"\xff"), None);

@@ -1,39 +1,46 @@
 //! A page of the keys and folders below a prefix. Invariant: a page costs its entries and not the keys below them: a folder
 //! is stepped over, and its keys are counted by blocks. What is not visible is neither shown nor counted.
 
-use super::{Child, Index, child, skip_after, walk::Walk};
-use crate::visible::{KeyRange, Visible, clip};
+use super::{Child, KeyIndex, child, cursor::IndexCursor, skip_after};
+use crate::visible::{KeyRange, VisibleKeys, clip};
 use quorate_domain::{
-    keys::{Key, KeyEntry, KeyQuery, PAGE_MAX},
-    wide::Wide,
+    json_u64::JsonU64,
+    keys::{Key, KeyEntry, KeyQuery, MAX_PAGE_SIZE},
 };
 
 /// A page being filled.
-struct Page<'a> {
-    index: &'a Index,
+struct PageBuilder<'a> {
+    index: &'a KeyIndex,
     query: &'a KeyQuery,
     ranges: &'a [KeyRange],
-    walk: Walk<'a>,
+    cursor: IndexCursor<'a>,
     limit: usize,
     entries: Vec<KeyEntry>,
 }
 
-impl Index {
+impl KeyIndex {
     /// The entries below the prefix, `after` of the next page, and how many visible keys there are below the prefix.
-    pub fn page(&self, query: &KeyQuery, visible: &Visible) -> (Vec<KeyEntry>, Option<Key>, u64) {
-        let ranges = visible.below(query.prefix.as_bytes());
-        let all = self.count_in(&ranges);
-        let limit = query.limit.clamp(1, PAGE_MAX) as usize;
-        let mut page = Page { index: self, query, ranges: &ranges, walk: Walk::new(self), limit, entries: Vec::new() };
-        let more = if query.descending { page.backwards() } else { page.forwards() };
+    pub fn page(&self, query: &KeyQuery, visible: &VisibleKeys) -> (Vec<KeyEntry>, Option<Key>, u64) {
+        let ranges = visible.ranges_under(query.prefix.as_bytes());
+        let total = self.count_in(&ranges);
+        let limit = query.limit.clamp(1, MAX_PAGE_SIZE) as usize;
+        let mut page = PageBuilder {
+            index: self,
+            query,
+            ranges: &ranges,
+            cursor: IndexCursor::new(self),
+            limit,
+            entries: Vec::new(),
+        };
+        let more = if query.descending { page.fill_descending() } else { page.fill_ascending() };
         let next = if more { page.entries.last().map(|entry| entry.name.clone()) } else { None };
-        (page.entries, next, all)
+        (page.entries, next, total)
     }
 }
 
-impl Page<'_> {
+impl PageBuilder<'_> {
     /// Fills the page; whether there is more.
-    fn forwards(&mut self) -> bool {
+    fn fill_ascending(&mut self) -> bool {
         let KeyQuery { prefix, separator, after, .. } = self.query;
         let (prefix, separator) = (prefix.as_bytes(), separator.as_bytes());
         let mut from = match after.as_ref().map(|after| skip_after(after, prefix, separator)) {
@@ -43,8 +50,8 @@ impl Page<'_> {
         };
         for range in self.ranges {
             let Some((start, end)) = clip(range, &from, None) else { continue };
-            self.walk.seek(&start);
-            while let Some((key, meta)) = self.walk.current().filter(|(key, _)| inside(key, end.as_deref())) {
+            self.cursor.seek(&start);
+            while let Some((key, meta)) = self.cursor.current().filter(|(key, _)| is_before_end(key, end.as_deref())) {
                 if self.entries.len() == self.limit {
                     return true;
                 }
@@ -52,23 +59,23 @@ impl Page<'_> {
                     Child::Key => {
                         let meta = Some(self.index.meta(meta));
                         self.entries.push(KeyEntry { name: Key(key.to_vec()), meta, keys: None });
-                        self.walk.step();
+                        self.cursor.step();
                     }
                     Child::Folder(name) => {
                         let name = Key(name.to_vec());
-                        let Some(behind) = name.end() else {
-                            self.folder(name);
+                        let Some(folder_end) = name.prefix_end() else {
+                            self.push_folder(name);
                             return false;
                         };
-                        let first = self.walk.place();
-                        from = behind.0;
-                        self.walk.seek(&from);
-                        if inside(&from, end.as_deref()) {
+                        let first = self.cursor.position();
+                        from = folder_end.0;
+                        self.cursor.seek(&from);
+                        if is_before_end(&from, end.as_deref()) {
                             // All of it is visible, and both its ends were just found.
-                            let keys = Some(Wide(self.index.between(first, self.walk.place())));
+                            let keys = Some(JsonU64(self.index.count_between(first, self.cursor.position())));
                             self.entries.push(KeyEntry { name, meta: None, keys });
                         } else {
-                            self.folder(name);
+                            self.push_folder(name);
                         }
                     }
                 }
@@ -78,17 +85,19 @@ impl Page<'_> {
     }
 
     /// The same from the last name to the first.
-    fn backwards(&mut self) -> bool {
+    fn fill_descending(&mut self) -> bool {
         let KeyQuery { prefix, separator, after, .. } = self.query;
         // Whether it is a key or a folder: all before it begins before its name.
         let mut to = after.as_ref().map(|after| after.0.clone());
         for range in self.ranges.iter().rev() {
             while let Some((start, end)) = clip(range, &[], to.as_deref()) {
-                self.walk.seek_end(end.as_deref());
-                if !self.walk.back() {
+                self.cursor.seek_end(end.as_deref());
+                if !self.cursor.step_back() {
                     return false;
                 }
-                let Some((key, meta)) = self.walk.current().filter(|(key, _)| *key >= start.as_slice()) else { break };
+                let Some((key, meta)) = self.cursor.current().filter(|(key, _)| *key >= start.as_slice()) else {
+                    break;
+                };
                 if self.entries.len() == self.limit {
                     return true;
                 }
@@ -101,7 +110,7 @@ impl Page<'_> {
                     Child::Folder(name) => {
                         to = Some(name.to_vec());
                         let name = Key(name.to_vec());
-                        self.folder(name);
+                        self.push_folder(name);
                     }
                 }
             }
@@ -110,15 +119,15 @@ impl Page<'_> {
     }
 
     /// Adds a folder with what is visible of it.
-    fn folder(&mut self, name: Key) {
-        let end = name.end();
+    fn push_folder(&mut self, name: Key) {
+        let end = name.prefix_end();
         let parts =
             self.ranges.iter().filter_map(|range| clip(range, name.as_bytes(), end.as_ref().map(Key::as_bytes)));
         let keys = parts.map(|(from, end)| self.index.count(&from, end.as_deref())).sum();
-        self.entries.push(KeyEntry { name, meta: None, keys: Some(Wide(keys)) });
+        self.entries.push(KeyEntry { name, meta: None, keys: Some(JsonU64(keys)) });
     }
 }
 
-fn inside(key: &[u8], end: Option<&[u8]>) -> bool {
+fn is_before_end(key: &[u8], end: Option<&[u8]>) -> bool {
     end.is_none_or(|end| key < end)
 }

@@ -1,10 +1,10 @@
 //! The index held against the simplest thing that could be right: a sorted map, gone through key by key.
 
 use super::*;
-use crate::{Matcher, Visible};
+use crate::{Matcher, VisibleKeys};
 use proptest::{collection::vec, prelude::*};
-use quorate_domain::keys::{KeyEntry, KeyQuery, KeySearch, Match};
-use quorate_etcd::Heard;
+use quorate_domain::keys::{KeyEntry, KeyQuery, KeySearch, MatchMode};
+use quorate_etcd::WatchedEvent;
 use std::collections::BTreeMap;
 
 type Model = BTreeMap<Vec<u8>, Pair>;
@@ -13,28 +13,28 @@ fn pair(key: &[u8], revision: i64) -> Pair {
     Pair { key: key.to_vec(), mod_revision: revision, create_revision: revision, version: 1, ..Pair::default() }
 }
 
-fn put(model: &mut Model, key: &[u8], revision: i64, lease: i64, value: usize) -> Heard {
+fn put(model: &mut Model, key: &[u8], revision: i64, lease: i64, value: usize) -> WatchedEvent {
     let old = model.get(key);
-    let now = Pair {
+    let new_pair = Pair {
         create_revision: old.map_or(revision, |old| old.create_revision),
         version: old.map_or(1, |old| old.version + 1),
         lease,
         value: vec![b'v'; value],
         ..pair(key, revision)
     };
-    model.insert(key.to_vec(), now.clone());
-    Heard { pair: now, deleted: false, before: None }
+    model.insert(key.to_vec(), new_pair.clone());
+    WatchedEvent { pair: new_pair, deleted: false, previous: None }
 }
 
-fn delete(model: &mut Model, key: &[u8], revision: i64) -> Heard {
+fn delete(model: &mut Model, key: &[u8], revision: i64) -> WatchedEvent {
     model.remove(key);
     let pair = Pair { key: key.to_vec(), mod_revision: revision, ..Pair::default() };
-    Heard { pair, deleted: true, before: None }
+    WatchedEvent { pair, deleted: true, previous: None }
 }
 
 /// Every key with what is known of it, page by page.
-fn all(index: &Index) -> Vec<KeyEntry> {
-    pages(index, &KeyQuery { limit: 7, ..query("", "") }, &Visible::all())
+fn list_all(index: &KeyIndex) -> Vec<KeyEntry> {
+    pages(index, &KeyQuery { limit: 7, ..query("", "") }, &VisibleKeys::all())
 }
 
 fn query(prefix: &str, separator: &str) -> KeyQuery {
@@ -48,7 +48,7 @@ fn query(prefix: &str, separator: &str) -> KeyQuery {
     }
 }
 
-fn pages(index: &Index, query: &KeyQuery, visible: &Visible) -> Vec<KeyEntry> {
+fn pages(index: &KeyIndex, query: &KeyQuery, visible: &VisibleKeys) -> Vec<KeyEntry> {
     let (mut query, mut entries) = (query.clone(), Vec::new());
     loop {
         let (page, next, _) = index.page(&query, visible);
@@ -66,26 +66,26 @@ fn expected(model: &Model, since: Option<Timestamp>) -> Vec<(Vec<u8>, KeyMeta)> 
     model.iter().map(|(key, pair)| (key.clone(), KeyMeta { changed_at, ..meta_of(pair, true) })).collect()
 }
 
-fn shown(index: &Index) -> Vec<(Vec<u8>, KeyMeta)> {
-    all(index).into_iter().map(|entry| (entry.name.0, entry.meta.expect("flat"))).collect()
+fn indexed_entries(index: &KeyIndex) -> Vec<(Vec<u8>, KeyMeta)> {
+    list_all(index).into_iter().map(|entry| (entry.name.0, entry.meta.expect("flat"))).collect()
 }
 
 /// Blocks as they must be.
-fn assert_sound(index: &Index) {
-    let mut keys = Keys::default();
+fn assert_invariants(index: &KeyIndex) {
+    let mut keys = DecodedKeys::default();
     for block in &index.blocks {
-        assert!(block.count() > 0 && block.count() <= BLOCK_MAX);
+        assert!(block.count() > 0 && block.count() <= MAX_BLOCK_KEYS);
         block.decode(&mut keys);
     }
     assert_eq!(keys.len(), index.len());
-    assert_eq!(index.blocks.iter().map(Block::bytes).sum::<usize>(), index.data);
-    assert!((1..keys.len()).all(|at| keys.key(at - 1) < keys.key(at)));
+    assert_eq!(index.blocks.iter().map(Block::bytes).sum::<usize>(), index.block_bytes);
+    assert!((1..keys.len()).all(|i| keys.key(i - 1) < keys.key(i)));
 }
 
 /// What entries a folder has, by reading every key.
-fn naive(model: &Model, query: &KeyQuery, visible: &Visible) -> Vec<(Vec<u8>, Option<u64>)> {
+fn naive_listing(model: &Model, query: &KeyQuery, visible: &VisibleKeys) -> Vec<(Vec<u8>, Option<u64>)> {
     let mut entries: Vec<(Vec<u8>, Option<u64>)> = Vec::new();
-    for key in model.keys().filter(|key| query.prefix.is_prefix_of(key) && visible.shows(key)) {
+    for key in model.keys().filter(|key| query.prefix.is_prefix_of(key) && visible.contains(key)) {
         match child(key, query.prefix.as_bytes(), query.separator.as_bytes()) {
             Child::Key => entries.push((key.clone(), None)),
             Child::Folder(name) => match entries.last_mut() {
@@ -105,18 +105,18 @@ fn key() -> impl Strategy<Value = Vec<u8>> {
         .prop_map(|key| if key.is_empty() { b"/".to_vec() } else { key })
 }
 
-fn filled(keys: impl IntoIterator<Item = Vec<u8>>) -> (Index, Model) {
-    let (mut index, mut model) = (Index::default(), Model::new());
+fn index_with(keys: impl IntoIterator<Item = Vec<u8>>) -> (KeyIndex, Model) {
+    let (mut index, mut model) = (KeyIndex::default(), Model::new());
     for key in keys {
         model.insert(key.clone(), pair(&key, 1));
     }
     index.append(&model.values().cloned().collect::<Vec<_>>());
-    index.begin(1, Timestamp(0), &[]);
+    index.start_at(1, Timestamp(0), &[]);
     (index, model)
 }
 
 /// `count` keys as machines name them.
-fn many(count: usize) -> Vec<Vec<u8>> {
+fn generated_keys(count: usize) -> Vec<Vec<u8>> {
     (0..count).map(|i| format!("/registry/things/{:03}/item-{i:016x}", i % 500).into_bytes()).collect()
 }
 
@@ -124,178 +124,178 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn changes_in_any_batches_and_told_again_end_as_in_a_map(
+    fn batched_and_repeated_changes_match_the_model(
         listed in vec(key(), 0..40),
         changes in vec((key(), any::<bool>(), 0..3_i64, 0..3_usize), 0..120),
         batch in 1..20_usize,
     ) {
-        let (mut index, mut model) = filled(listed);
-        let heard: Vec<Heard> = changes.iter().zip(2..).map(|((key, deleted, lease, value), revision)| {
+        let (mut index, mut model) = index_with(listed);
+        let events: Vec<WatchedEvent> = changes.iter().zip(2..).map(|((key, deleted, lease, value), revision)| {
             if *deleted { delete(&mut model, key, revision) } else { put(&mut model, key, revision, *lease, *value) }
         }).collect();
-        for (at, part) in heard.chunks(batch).enumerate() {
+        for (batch_number, part) in events.chunks(batch).enumerate() {
             index.apply(part, Timestamp(5));
             // A watch that is taken up again tells the last revision once more.
-            index.apply(&heard[at * batch + part.len() - 1..at * batch + part.len()], Timestamp(9));
+            index.apply(&events[batch_number * batch + part.len() - 1..batch_number * batch + part.len()], Timestamp(9));
         }
-        assert_sound(&index);
-        let mut wanted = expected(&model, None);
-        for (_, meta) in &mut wanted {
+        assert_invariants(&index);
+        let mut expected_entries = expected(&model, None);
+        for (_, meta) in &mut expected_entries {
             // Of what was only listed neither the time nor the size is known.
-            let heard_of = meta.mod_revision.0 > 1;
-            meta.changed_at = heard_of.then_some(Timestamp(5));
-            meta.size = meta.size.filter(|_| heard_of);
+            let was_watched = meta.mod_revision.0 > 1;
+            meta.changed_at = was_watched.then_some(Timestamp(5));
+            meta.size = meta.size.filter(|_| was_watched);
         }
-        prop_assert_eq!(shown(&index), wanted);
+        prop_assert_eq!(indexed_entries(&index), expected_entries);
     }
 
     #[test]
-    fn a_page_is_what_reading_every_key_would_give(
+    fn pages_match_a_naive_scan(
         keys in vec(key(), 0..60),
         prefix in prop_oneof![Just(""), Just("/"), Just("a"), Just("/a/"), Just("//")],
         separator in prop_oneof![Just(""), Just("/"), Just("//"), Just("a/")],
-        narrowed in proptest::option::of(vec(key(), 0..4)),
+        visible_prefixes in proptest::option::of(vec(key(), 0..4)),
         limit in 1..6_u32,
         descending in any::<bool>(),
     ) {
-        let (index, model) = filled(keys);
-        let visible = narrowed.map_or_else(Visible::all, |keys| Visible::of_prefixes(keys.into_iter().map(Key)));
+        let (index, model) = index_with(keys);
+        let visible = visible_prefixes.map_or_else(VisibleKeys::all, |keys| VisibleKeys::from_prefixes(keys.into_iter().map(Key)));
         let query = KeyQuery { limit, descending, ..query(prefix, separator) };
         let entries = pages(&index, &query, &visible);
-        let got: Vec<_> = entries.into_iter().map(|entry| (entry.name.0, entry.keys.map(|keys| keys.0))).collect();
-        prop_assert_eq!(&got, &naive(&model, &query, &visible));
-        let below = model.keys().filter(|key| query.prefix.is_prefix_of(key) && visible.shows(key)).count();
-        prop_assert_eq!(index.page(&query, &visible).2, below as u64);
+        let actual: Vec<_> = entries.into_iter().map(|entry| (entry.name.0, entry.keys.map(|keys| keys.0))).collect();
+        prop_assert_eq!(&actual, &naive_listing(&model, &query, &visible));
+        let visible_count = model.keys().filter(|key| query.prefix.is_prefix_of(key) && visible.contains(key)).count();
+        prop_assert_eq!(index.page(&query, &visible).2, visible_count as u64);
     }
 
     #[test]
-    fn a_search_finds_each_key_once_however_it_is_stopped(keys in vec(key(), 0..60), pattern in "[ab/]{0,2}", limit in 1..5_u32, stops in any::<bool>()) {
-        let (index, model) = filled(keys);
-        for how in [Match::Prefix, Match::Substring] {
-            let mut search = KeySearch { pattern: pattern.clone(), how, limit, ..KeySearch::default() };
+    fn interrupted_search_finds_each_key_once(keys in vec(key(), 0..60), pattern in "[ab/]{0,2}", limit in 1..5_u32, stops in any::<bool>()) {
+        let (index, model) = index_with(keys);
+        for mode in [MatchMode::Prefix, MatchMode::Substring] {
+            let mut search = KeySearch { pattern: pattern.clone(), mode, limit, ..KeySearch::default() };
             let matcher = Matcher::new(&search).expect("a pattern");
-            let mut found = Vec::new();
+            let mut hits = Vec::new();
             loop {
-                let page = index.search(&search, &matcher, &Visible::all(), || stops);
-                found.extend(page.hits.into_iter().map(|hit| hit.key.0));
+                let page = index.search(&search, &matcher, &VisibleKeys::all(), || stops);
+                hits.extend(page.hits.into_iter().map(|hit| hit.key.0));
                 search.after = page.next;
                 if search.after.is_none() { break }
             }
-            let wanted: Vec<Vec<u8>> = model.keys().filter(|key| matcher.key(key)).cloned().collect();
-            prop_assert_eq!(found, wanted);
+            let expected_hits: Vec<Vec<u8>> = model.keys().filter(|key| matcher.matches_key(key)).cloned().collect();
+            prop_assert_eq!(hits, expected_hits);
         }
     }
 }
 
 #[test]
-fn a_hundred_thousand_keys_take_few_bytes_each() {
-    let (index, _) = filled(many(100_000));
-    assert_sound(&index);
+fn index_of_100k_keys_uses_under_40_bytes_per_key() {
+    let (index, _) = index_with(generated_keys(100_000));
+    assert_invariants(&index);
     assert!(index.bytes() < 100_000 * 40, "{} bytes", index.bytes());
 }
 
 #[test]
-fn blocks_split_as_keys_come_and_join_as_they_go() {
-    let (mut index, mut model) = filled(many(2000));
-    let mut extra: Vec<Heard> = Vec::new();
+fn blocks_split_on_insert_and_merge_on_delete() {
+    let (mut index, mut model) = index_with(generated_keys(2000));
+    let mut extra: Vec<WatchedEvent> = Vec::new();
     for i in 0..3000 {
         extra.push(put(&mut model, format!("/registry/things/250/{i:05}").as_bytes(), 2 + i, 0, 1));
     }
     extra.chunks(500).for_each(|part| index.apply(part, Timestamp(1)));
-    assert_sound(&index);
+    assert_invariants(&index);
     assert_eq!(index.len(), 5000);
-    let gone: Vec<Heard> =
+    let deletions: Vec<WatchedEvent> =
         model.clone().keys().skip(10).zip(5000..).map(|(key, r)| delete(&mut model, key, r)).collect();
-    gone.chunks(300).for_each(|part| index.apply(part, Timestamp(1)));
-    assert_sound(&index);
+    deletions.chunks(300).for_each(|part| index.apply(part, Timestamp(1)));
+    assert_invariants(&index);
     assert_eq!((index.len(), index.blocks.len()), (10, 1));
-    assert_eq!(all(&index).len(), model.len());
+    assert_eq!(list_all(&index).len(), model.len());
 }
 
 #[test]
-fn a_size_counts_only_for_the_revision_that_was_read() {
-    let (mut index, _) = filled([b"a".to_vec(), b"b".to_vec()]);
+fn size_is_stored_only_for_the_matching_revision() {
+    let (mut index, _) = index_with([b"a".to_vec(), b"b".to_vec()]);
     index.set_sizes(&[(b"a", 1), (b"b", 2), (b"c", 1)].map(|(key, revision)| (Key(key.to_vec()), revision, 7)));
     let size = |key: &[u8]| index.get(key).map(|meta| meta.size);
-    assert_eq!((size(b"a"), size(b"b"), size(b"c")), (Some(Some(Wide(7))), Some(None), None));
-    let mut search = KeySearch { min_size: Some(Wide(5)), ..KeySearch::default() };
-    let found =
-        |search: &KeySearch| index.search(search, &Matcher::new(search).expect("all"), &Visible::all(), || false);
-    let page = found(&search);
+    assert_eq!((size(b"a"), size(b"b"), size(b"c")), (Some(Some(JsonU64(7))), Some(None), None));
+    let mut search = KeySearch { min_size: Some(JsonU64(5)), ..KeySearch::default() };
+    let run_search =
+        |search: &KeySearch| index.search(search, &Matcher::new(search).expect("all"), &VisibleKeys::all(), || false);
+    let page = run_search(&search);
     assert_eq!(page.hits.iter().map(|hit| hit.key.0.as_slice()).collect::<Vec<_>>(), [b"a"]);
     assert!(page.note.contains("of 1 key is unknown"), "{}", page.note);
-    search.max_size = Some(Wide(6));
-    assert!(found(&search).hits.is_empty());
+    search.max_size = Some(JsonU64(6));
+    assert!(run_search(&search).hits.is_empty());
 }
 
 #[test]
-fn keys_are_found_by_lease_and_by_when_they_changed() {
-    let (mut index, mut model) = filled([b"old".to_vec()]);
+fn searches_by_lease_and_modification_time() {
+    let (mut index, mut model) = index_with([b"old".to_vec()]);
     let early = put(&mut model, b"early", 2, 11, 0);
     let late = put(&mut model, b"late", 3, 12, 0);
     index.apply(&[early], Timestamp(10_000));
     index.apply(&[late], Timestamp(20_000));
-    let found = |search: KeySearch| {
-        let page = index.search(&search, &Matcher::new(&search).expect("all"), &Visible::all(), || false);
+    let run_search = |search: KeySearch| {
+        let page = index.search(&search, &Matcher::new(&search).expect("all"), &VisibleKeys::all(), || false);
         (page.hits.iter().map(|hit| hit.key.to_string()).collect::<Vec<_>>().join(" "), page.note)
     };
     let since = |at| KeySearch { changed_since: Some(Timestamp(at)), ..KeySearch::default() };
-    assert_eq!(found(since(15_000)), ("late".to_owned(), String::new()));
-    assert_eq!(found(since(10_000)).0, "early late");
-    let (all, note) = found(since(-5));
+    assert_eq!(run_search(since(15_000)), ("late".to_owned(), String::new()));
+    assert_eq!(run_search(since(10_000)).0, "early late");
+    let (all, note) = run_search(since(-5));
     assert_eq!(
         (all.as_str(), note.as_str()),
         ("early late", "Modification times are available since 1970-01-01 00:00:00 UTC.")
     );
-    assert_eq!(found(KeySearch { lease: Some(LeaseId(11)), ..KeySearch::default() }).0, "early");
+    assert_eq!(run_search(KeySearch { lease: Some(LeaseId(11)), ..KeySearch::default() }).0, "early");
 }
 
 #[test]
-fn a_search_in_parts_finds_and_says_what_one_in_whole_does() {
-    let (index, _) = filled(many(2000));
-    let search = KeySearch { pattern: "00f".to_owned(), min_size: Some(Wide(1)), ..KeySearch::default() };
+fn incremental_search_matches_a_single_pass() {
+    let (index, _) = index_with(generated_keys(2000));
+    let search = KeySearch { pattern: "00f".to_owned(), min_size: Some(JsonU64(1)), ..KeySearch::default() };
     for search in [search.clone(), KeySearch { min_size: None, limit: 3, ..search }] {
         let matcher = Matcher::new(&search).expect("a pattern");
-        let whole = index.search(&search, &matcher, &Visible::all(), || false);
-        let mut parts = Searching::new(&search);
-        while !parts.go_on(&index, &matcher, &Visible::all(), || true) {}
-        assert_eq!(parts.page(), whole);
+        let single_pass = index.search(&search, &matcher, &VisibleKeys::all(), || false);
+        let mut incremental = IncrementalSearch::new(&search);
+        while !incremental.resume(&index, &matcher, &VisibleKeys::all(), || true) {}
+        assert_eq!(incremental.into_page(), single_pass);
     }
 }
 
 #[test]
-fn long_keys_make_small_blocks_and_are_all_there() {
+fn long_keys_respect_the_block_size_limit() {
     let long = |i: usize| [vec![b'k'; 40_000], format!("{i:05}").into_bytes()].concat();
-    let (mut index, mut model) = filled((0..100).map(long));
-    let mut heard: Vec<Heard> = (100..200).map(|i| put(&mut model, &long(i), 2, 0, 0)).collect();
-    heard.sort_by(|a, b| a.pair.key.cmp(&b.pair.key));
-    index.apply(&heard, Timestamp(5));
-    assert_sound(&index);
-    let mut keys = Keys::default();
+    let (mut index, mut model) = index_with((0..100).map(long));
+    let mut events: Vec<WatchedEvent> = (100..200).map(|i| put(&mut model, &long(i), 2, 0, 0)).collect();
+    events.sort_by(|a, b| a.pair.key.cmp(&b.pair.key));
+    index.apply(&events, Timestamp(5));
+    assert_invariants(&index);
+    let mut keys = DecodedKeys::default();
     for block in &index.blocks {
         keys.clear();
         block.decode(&mut keys);
-        assert!(keys.bytes() <= BLOCK_BYTES);
+        assert!(keys.bytes() <= MAX_BLOCK_BYTES);
     }
     assert_eq!(index.len(), model.len());
 }
 
 #[test]
-fn a_search_that_is_stopped_every_time_still_comes_to_its_end() {
-    let (index, model) = filled(many(2000));
+fn search_finishes_even_if_always_interrupted() {
+    let (index, model) = index_with(generated_keys(2000));
     let mut search = KeySearch { pattern: "00f".to_owned(), limit: 1000, ..KeySearch::default() };
     let matcher = Matcher::new(&search).expect("a pattern");
-    let (mut found, mut looked, mut answers) = (0, 0, 0);
+    let (mut hit_count, mut scanned, mut pages) = (0, 0, 0);
     loop {
-        let page = index.search(&search, &matcher, &Visible::all(), || true);
-        found += page.hits.len();
-        looked += page.looked.0;
-        answers += 1;
+        let page = index.search(&search, &matcher, &VisibleKeys::all(), || true);
+        hit_count += page.hits.len();
+        scanned += page.scanned.0;
+        pages += 1;
         search.after = page.next;
         if search.after.is_none() {
             break;
         }
     }
-    assert_eq!(found, model.keys().filter(|key| matcher.key(key)).count());
-    assert_eq!((looked, answers), (2000, 4));
+    assert_eq!(hit_count, model.keys().filter(|key| matcher.matches_key(key)).count());
+    assert_eq!((scanned, pages), (2000, 4));
 }

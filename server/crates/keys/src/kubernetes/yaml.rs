@@ -1,8 +1,8 @@
 //! Decodes a built-in Kubernetes kind from protobuf, and prints it like `kubectl get -o yaml`. See `README.md` for the
 //! definitions.
 
-use super::{PROTOBUF, Unknown};
-use crate::forms::unpack;
+use super::{PROTOBUF_PREFIX, Unknown};
+use crate::forms::decompress;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, ReflectMessage, Value};
@@ -16,14 +16,14 @@ const MAX_BYTES: usize = 2 << 20;
 const UNKNOWN_FIELDS: &str = "(unknown protobuf fields)";
 
 static DEFINITIONS: LazyLock<Option<DescriptorPool>> =
-    LazyLock::new(|| DescriptorPool::decode(unpack(include_bytes!("descriptors.pb.gz")).bytes.as_ref()).ok());
+    LazyLock::new(|| DescriptorPool::decode(decompress(include_bytes!("descriptors.pb.gz")).bytes.as_ref()).ok());
 
 /// The object in `value` as YAML; none unless it is a built-in kind in valid protobuf.
 pub(crate) fn yaml(value: &[u8]) -> Option<String> {
-    let envelope = value.strip_prefix(PROTOBUF).filter(|bytes| bytes.len() <= MAX_BYTES)?;
+    let envelope = value.strip_prefix(PROTOBUF_PREFIX).filter(|bytes| bytes.len() <= MAX_BYTES)?;
     let Unknown { type_meta, raw } = Unknown::decode(envelope).ok()?;
-    let of = type_meta?;
-    let (api_version, kind) = (String::from_utf8(of.api_version).ok()?, String::from_utf8(of.kind).ok()?);
+    let type_meta = type_meta?;
+    let (api_version, kind) = (String::from_utf8(type_meta.api_version).ok()?, String::from_utf8(type_meta.kind).ok()?);
     let message = DynamicMessage::decode(definition(&api_version, &kind)?, raw.as_slice()).ok()?;
     let Json::Object(mut object) = fields(&message) else { return None };
     object.insert("apiVersion".into(), api_version.into());
@@ -117,12 +117,12 @@ fn rfc3339(seconds: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::{super::TypeMeta, *};
-    use crate::{diff, forms::show};
+    use crate::{diff, forms::render};
     use proptest::prelude::*;
     use quorate_domain::{
-        keys::{Form, Key, KeyMeta, ValueView},
+        json_u64::JsonU64,
+        keys::{Key, KeyMeta, ValueFormat, ValueView},
         plan::DiffChange,
-        wide::Wide,
     };
     use std::{fs, path::Path};
 
@@ -130,7 +130,7 @@ mod tests {
 
     fn stored(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
         let type_meta = Some(TypeMeta { api_version: api_version.into(), kind: kind.into() });
-        [PROTOBUF, &Unknown { type_meta, raw: raw.to_vec() }.encode_to_vec()].concat()
+        [PROTOBUF_PREFIX, &Unknown { type_meta, raw: raw.to_vec() }.encode_to_vec()].concat()
     }
 
     /// A Deployment with an empty `creationTimestamp`, `spec.replicas` and `spec.paused: false`.
@@ -185,30 +185,30 @@ mod tests {
 
     #[test]
     fn only_decodable_built_in_kinds_offer_yaml() {
-        let forms = |value: &[u8], asked| {
+        let forms = |value: &[u8], requested| {
             let meta = KeyMeta {
-                create_revision: Wide(1),
-                mod_revision: Wide(1),
-                version: Wide(1),
+                create_revision: JsonU64(1),
+                mod_revision: JsonU64(1),
+                version: JsonU64(1),
                 lease: None,
                 size: None,
                 changed_at: None,
             };
-            let view = show(ValueView::masked(Key::raw("/a"), meta, Wide(1)), value, asked, false);
-            (view.form, view.forms.contains(&Form::Yaml), view.is_text)
+            let view = render(ValueView::masked(Key::raw("/a"), meta, JsonU64(1)), value, requested, false);
+            (view.form, view.forms.contains(&ValueFormat::Yaml), view.is_text)
         };
-        assert_eq!(forms(SERVICE, Some(Form::Yaml)), (Form::Yaml, true, false));
-        assert_eq!(forms(SERVICE, None), (Form::Hex, true, false), "the API's default");
+        assert_eq!(forms(SERVICE, Some(ValueFormat::Yaml)), (ValueFormat::Yaml, true, false));
+        assert_eq!(forms(SERVICE, None), (ValueFormat::Hex, true, false), "the API's default");
         for other in [stored("networking.example.com/v1", "Ingress", b""), stored("v1", "Pod", &[0xff; 9])] {
-            assert_eq!(forms(&other, Some(Form::Yaml)), (Form::Hex, false, false));
+            assert_eq!(forms(&other, Some(ValueFormat::Yaml)), (ValueFormat::Hex, false, false));
         }
     }
 
     proptest! {
         #[test]
-        fn a_damaged_object_gives_valid_yaml_or_none(at in 0..SERVICE.len(), byte: u8) {
+        fn a_damaged_object_gives_valid_yaml_or_none(offset in 0..SERVICE.len(), byte: u8) {
             let mut bytes = SERVICE.to_vec();
-            bytes[at] = byte;
+            bytes[offset] = byte;
             prop_assert!(yaml(&bytes).is_none_or(|text| yaml_serde::from_str::<Json>(&text).is_ok()));
         }
     }

@@ -2,60 +2,60 @@
 //! page costs some twenty answers however many keys its folders hold; a folder has a count only where all its keys were
 //! seen.
 
-use super::{Page, ask::Asker};
+use super::{PartialPage, range_client::RangeClient};
 use crate::{
     index::{Child, child, meta_of, skip_after},
     visible::{KeyRange, clip},
 };
 use quorate_domain::{
+    json_u64::JsonU64,
     keys::{Key, KeyEntry, KeyQuery},
-    wide::Wide,
 };
 use quorate_etcd::{EtcdError, Pair};
 
 /// Keys of one answer, where there may be folders to step over.
-const ANSWER: usize = 200;
+const KEYS_PER_REQUEST: usize = 200;
 /// Answers of one page.
-const ANSWERS: usize = 20;
+const MAX_REQUESTS_PER_PAGE: usize = 20;
 
 /// Fills `page` from `ranges`.
 ///
 /// # Errors
 /// [`EtcdError`] of any request.
 pub async fn fill(
-    asker: &mut Asker<'_>,
+    range_client: &mut RangeClient<'_>,
     ranges: &[KeyRange],
     query: &KeyQuery,
     limit: usize,
-    page: &mut Page,
+    page: &mut PartialPage,
 ) -> Result<(), EtcdError> {
     let (prefix, separator) = (query.prefix.as_bytes(), query.separator.as_bytes());
-    let (mut from, mut answers, mut answer) = (Vec::new(), 0, ANSWER);
+    let (mut from, mut requests, mut request_limit) = (Vec::new(), 0, KEYS_PER_REQUEST);
     for range in ranges {
-        let mut part = clip(range, &from, None);
-        if part.as_ref().is_none_or(|(start, _)| *start != range.0) {
+        let mut unread = clip(range, &from, None);
+        if unread.as_ref().is_none_or(|(start, _)| *start != range.0) {
             // Some of it was stepped over, and was not counted.
             page.keys = None;
         }
-        let mut first = true;
-        while let Some(asked) = part {
-            if !page.entries.is_empty() && (answers == ANSWERS || asker.is_late()) {
+        let mut is_first_request = true;
+        while let Some(request_range) = unread {
+            if !page.entries.is_empty() && (requests == MAX_REQUESTS_PER_PAGE || range_client.is_past_soft_deadline()) {
                 page.more = true;
-                page.keys = page.keys.filter(|_| !first && is_last(range, ranges));
+                page.keys = page.keys.filter(|_| !is_first_request && is_last(range, ranges));
                 // Keys of the last folder may lie in what is not asked for any more.
                 if let Some(last) = page.entries.last_mut() {
                     last.keys = None;
                 }
                 return Ok(());
             }
-            answers += 1;
-            let reply = asker.keys(&asked, answer).await?;
-            if std::mem::take(&mut first) {
+            requests += 1;
+            let reply = range_client.keys(&request_range, request_limit).await?;
+            if std::mem::take(&mut is_first_request) {
                 page.keys = page.keys.map(|keys| keys + reply.count);
             }
-            let before = page.entries.len();
+            let entries_before = page.entries.len();
             for pair in &reply.pairs {
-                if !add(page, pair, prefix, separator, limit) {
+                if !add_key(page, pair, prefix, separator, limit) {
                     page.more = true;
                     page.keys = page.keys.filter(|_| is_last(range, ranges));
                     return Ok(());
@@ -64,7 +64,7 @@ pub async fn fill(
             if !reply.more {
                 break;
             }
-            let dense = (page.entries.len() - before) * 2 > reply.pairs.len();
+            let dense = (page.entries.len() - entries_before) * 2 > reply.pairs.len();
             let Some(entry) = page.entries.last_mut() else { break };
             if entry.meta.is_none() {
                 // The rest of its keys is stepped over.
@@ -75,8 +75,8 @@ pub async fn fill(
                 None => return Ok(()),
             }
             // Where most keys are entries there is nothing to step over, and fewer answers do.
-            answer = if dense { ANSWER.max(limit - page.entries.len() + 1) } else { ANSWER };
-            part = clip(range, &from, None);
+            request_limit = if dense { KEYS_PER_REQUEST.max(limit - page.entries.len() + 1) } else { KEYS_PER_REQUEST };
+            unread = clip(range, &from, None);
         }
     }
     Ok(())
@@ -87,7 +87,7 @@ fn is_last(range: &KeyRange, ranges: &[KeyRange]) -> bool {
 }
 
 /// Adds a key to its folder, or as an entry of its own; false when there is no room for one.
-fn add(page: &mut Page, pair: &Pair, prefix: &[u8], separator: &[u8], limit: usize) -> bool {
+fn add_key(page: &mut PartialPage, pair: &Pair, prefix: &[u8], separator: &[u8], limit: usize) -> bool {
     let name = match child(&pair.key, prefix, separator) {
         Child::Folder(name) => Some(name),
         Child::Key => None,
@@ -96,14 +96,14 @@ fn add(page: &mut Page, pair: &Pair, prefix: &[u8], separator: &[u8], limit: usi
         && last.name.as_bytes() == name
         && last.meta.is_none()
     {
-        last.keys = last.keys.map(|keys| Wide(keys.0 + 1));
+        last.keys = last.keys.map(|keys| JsonU64(keys.0 + 1));
         return true;
     }
     if page.entries.len() == limit {
         return false;
     }
     page.entries.push(match name {
-        Some(name) => KeyEntry { name: Key(name.to_vec()), meta: None, keys: Some(Wide(1)) },
+        Some(name) => KeyEntry { name: Key(name.to_vec()), meta: None, keys: Some(JsonU64(1)) },
         None => KeyEntry { name: Key(pair.key.clone()), meta: Some(meta_of(pair, false)), keys: None },
     });
     true

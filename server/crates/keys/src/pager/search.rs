@@ -2,61 +2,71 @@
 //! the limit of each follows from the bytes of those before; a reading stops at its budget or its moment, and says after
 //! which key it goes on.
 
-use super::ask::Asker;
+use super::range_client::RangeClient;
 use crate::{
-    index::{Changed, Wanted, hits_of, join, meta_of, meta_with},
+    index::{ChangedSince, MetaFilter, hit_limit, indexed_meta_of, join_notes, meta_of},
     matcher::Matcher,
-    visible::{Visible, clip},
+    visible::{VisibleKeys, clip},
 };
 use quorate_domain::{
+    json_u64::JsonU64,
     keys::{Hit, Key, KeySearch, SearchPage},
-    wide::Wide,
 };
 use quorate_etcd::{
     EtcdError, MemberClient, Pair,
-    stride::{Size, Stride, less},
+    pager::{PageSize, RangePager, reduced_limit},
 };
 use std::{sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::Instant};
 
 /// Answers of names.
-const NAMES: Size = Size { bytes: 8 << 20, growth: 4, most: 20_000 };
+const KEYS_ONLY_PAGE: PageSize = PageSize { bytes: 8 << 20, max_growth: 4, max_keys: 20_000 };
 /// With values fewer: large ones may follow many small ones.
-const VALUES: Size = Size { most: 1000, ..NAMES };
+const VALUES_PAGE: PageSize = PageSize { max_keys: 1000, ..KEYS_ONLY_PAGE };
 
 /// A reading of ranges in order.
-struct Reading<'a> {
-    asker: Asker<'a>,
-    stride: Stride,
+struct RangeScan<'a> {
+    client: RangeClient<'a>,
+    pager: RangePager,
     keys_only: bool,
 }
 
-impl<'a> Reading<'a> {
-    fn new(asker: Asker<'a>, visible: &Visible, prefix: &Key, after: Option<&Key>, keys_only: bool) -> Self {
-        let from = after.map(|after| after.next().0).unwrap_or_default();
-        let ranges = visible.below(prefix.as_bytes());
+impl<'a> RangeScan<'a> {
+    fn new(
+        range_client: RangeClient<'a>,
+        visible: &VisibleKeys,
+        prefix: &Key,
+        after: Option<&Key>,
+        keys_only: bool,
+    ) -> Self {
+        let from = after.map(|after| after.successor().0).unwrap_or_default();
+        let ranges = visible.ranges_under(prefix.as_bytes());
         let ranges = ranges.iter().filter_map(|range| clip(range, &from, None)).collect();
-        Self { asker, stride: Stride::new(ranges, if keys_only { NAMES } else { VALUES }), keys_only }
+        Self {
+            client: range_client,
+            pager: RangePager::new(ranges, if keys_only { KEYS_ONLY_PAGE } else { VALUES_PAGE }),
+            keys_only,
+        }
     }
 
     /// The next keys; none when all were read.
     async fn next(&mut self) -> Result<Option<Vec<Pair>>, EtcdError> {
-        while let Some(range) = self.stride.next() {
-            match self.asker.range(&range, self.stride.limit, self.keys_only).await {
+        while let Some(range) = self.pager.next() {
+            match self.client.range(&range, self.pager.limit, self.keys_only).await {
                 Ok(reply) => {
-                    self.stride.took(&reply);
+                    self.pager.advance(&reply);
                     if !reply.pairs.is_empty() {
                         return Ok(Some(reply.pairs));
                     }
                 }
-                Err(error) => self.stride.limit = less(self.stride.limit, &error).ok_or(error)?,
+                Err(error) => self.pager.limit = reduced_limit(self.pager.limit, &error).ok_or(error)?,
             }
         }
         Ok(None)
     }
 
     fn is_done(&self) -> bool {
-        self.stride.is_done()
+        self.pager.is_done()
     }
 }
 
@@ -69,16 +79,16 @@ pub async fn search_values(
     client: &MemberClient,
     search: &KeySearch,
     matcher: &Arc<Matcher>,
-    (visible, changed): (&Visible, Option<Changed>),
+    (visible, changed): (&VisibleKeys, Option<ChangedSince>),
     budget_bytes: usize,
     deadline: Duration,
 ) -> Result<SearchPage, EtcdError> {
     let matcher = matcher.clone();
-    look(client, search, visible, changed, Some(budget_bytes), deadline, move |pair| {
-        if matcher.key(&pair.key) {
+    run_search(client, search, visible, changed, Some(budget_bytes), deadline, move |pair| {
+        if matcher.matches_key(&pair.key) {
             return Some(String::new());
         }
-        matcher.value(&pair.value).map(|found| crate::forms::excerpt(&pair.value, found))
+        matcher.find_in_value(&pair.value).map(|matched| crate::forms::excerpt(&pair.value, matched))
     })
     .await
 }
@@ -91,83 +101,90 @@ pub async fn search_keys(
     client: &MemberClient,
     search: &KeySearch,
     matcher: &Arc<Matcher>,
-    (visible, changed): (&Visible, Option<Changed>),
+    (visible, changed): (&VisibleKeys, Option<ChangedSince>),
     deadline: Duration,
 ) -> Result<SearchPage, EtcdError> {
     // What does not start with what each hit starts with need not be read.
-    let narrow = Visible::of_prefixes([Key(matcher.literal_prefix().to_vec())]);
+    let candidates = VisibleKeys::from_prefixes([Key(matcher.literal_prefix().to_vec())]);
     let matcher = matcher.clone();
-    let found = move |pair: &Pair| matcher.key(&pair.key).then(String::new);
-    look(client, search, &visible.intersect(&narrow), changed, None, deadline, found).await
+    let match_excerpt = move |pair: &Pair| matcher.matches_key(&pair.key).then(String::new);
+    run_search(client, search, &visible.intersect(&candidates), changed, None, deadline, match_excerpt).await
 }
 
 /// `budget_bytes` of keys and values; none to read keys alone. `found` says the excerpt of a hit.
-async fn look(
+async fn run_search(
     client: &MemberClient,
     search: &KeySearch,
-    visible: &Visible,
-    changed: Option<Changed>,
+    visible: &VisibleKeys,
+    changed: Option<ChangedSince>,
     budget_bytes: Option<usize>,
     deadline: Duration,
-    mut found: impl Fn(&Pair) -> Option<String> + Send + 'static,
+    mut match_excerpt: impl Fn(&Pair) -> Option<String> + Send + 'static,
 ) -> Result<SearchPage, EtcdError> {
     let keys_only = budget_bytes.is_none();
-    let asker = Asker::new(client, 0, deadline);
-    let (first, changed_note) = changed.map_or_else(Default::default, |changed| (Some(changed.first), changed.note));
-    let mut sieve = Sieve::new(Wanted::new(search, first), hits_of(search), !keys_only, asker.late());
-    let mut reading = Reading::new(asker, visible, &search.prefix, search.after.as_ref(), keys_only);
-    if first == Some(u64::MAX) {
-        reading.stride.ranges.clear();
+    let range_client = RangeClient::new(client, 0, deadline);
+    let (first_revision, changed_note) =
+        changed.map_or_else(Default::default, |changed| (Some(changed.first_revision), changed.note));
+    let mut collector = HitCollector::new(
+        MetaFilter::new(search, first_revision),
+        hit_limit(search),
+        !keys_only,
+        range_client.soft_deadline(),
+    );
+    let mut scan = RangeScan::new(range_client, visible, &search.prefix, search.after.as_ref(), keys_only);
+    if first_revision == Some(u64::MAX) {
+        scan.pager.ranges.clear();
     }
     let mut next = None;
-    while let Some(pairs) = reading.next().await? {
-        let (sifted, stopped, now, still) = aside(move || {
-            let stopped = sieve.sift(&pairs, &found);
-            (pairs, stopped, sieve, found)
+    while let Some(pairs) = scan.next().await? {
+        let (page_pairs, stopped, returned_collector, returned_matcher) = run_blocking(move || {
+            let stopped = collector.scan(&pairs, &match_excerpt);
+            (pairs, stopped, collector, match_excerpt)
         })
         .await;
-        (sieve, found) = (now, still);
-        let at = stopped.unwrap_or(sifted.len());
-        let spent = budget_bytes.is_some_and(|budget| sieve.read >= budget) || reading.asker.is_late();
-        if (stopped.is_some() || spent) && !(reading.is_done() && at == sifted.len()) {
-            next = at.checked_sub(1).map(|last| Key(sifted[last].key.clone()));
+        (collector, match_excerpt) = (returned_collector, returned_matcher);
+        let consumed = stopped.unwrap_or(page_pairs.len());
+        let exhausted =
+            budget_bytes.is_some_and(|budget| collector.bytes_read >= budget) || scan.client.is_past_soft_deadline();
+        if (stopped.is_some() || exhausted) && !(scan.is_done() && consumed == page_pairs.len()) {
+            next = consumed.checked_sub(1).map(|last| Key(page_pairs[last].key.clone()));
             break;
         }
     }
-    let note = join([changed_note, sieve.wanted.note()]);
-    let Sieve { hits, looked, read, .. } = sieve;
-    Ok(SearchPage { hits, next, looked: Wide(looked), read: Wide(read as u64), of: None, note })
+    let note = join_notes([changed_note, collector.filter.note()]);
+    let HitCollector { hits, scanned, bytes_read, .. } = collector;
+    Ok(SearchPage { hits, next, scanned: JsonU64(scanned), bytes_read: JsonU64(bytes_read as u64), total: None, note })
 }
 
 /// What is kept of what was read.
-struct Sieve {
-    wanted: Wanted,
+struct HitCollector {
+    filter: MetaFilter,
     limit: usize,
     with_values: bool,
-    late: Instant,
+    soft_deadline: Instant,
     hits: Vec<Hit>,
-    looked: u64,
-    read: usize,
+    scanned: u64,
+    bytes_read: usize,
 }
 
-impl Sieve {
-    fn new(wanted: Wanted, limit: usize, with_values: bool, late: Instant) -> Self {
-        Self { wanted, limit, with_values, late, hits: Vec::new(), looked: 0, read: 0 }
+impl HitCollector {
+    fn new(filter: MetaFilter, limit: usize, with_values: bool, soft_deadline: Instant) -> Self {
+        Self { filter, limit, with_values, soft_deadline, hits: Vec::new(), scanned: 0, bytes_read: 0 }
     }
 
     /// Looks at `pairs`, at one at least; how many it looked at, if it stopped: there are enough hits, or it is late.
-    fn sift(&mut self, pairs: &[Pair], found: impl Fn(&Pair) -> Option<String>) -> Option<usize> {
-        for (at, pair) in pairs.iter().enumerate() {
-            self.looked += 1;
-            self.read += pair.key.len() + pair.value.len();
-            if self.wanted.meta(meta_with(pair, self.with_values))
-                && let Some(excerpt) = found(pair)
+    fn scan(&mut self, pairs: &[Pair], match_excerpt: impl Fn(&Pair) -> Option<String>) -> Option<usize> {
+        for (index, pair) in pairs.iter().enumerate() {
+            self.scanned += 1;
+            self.bytes_read += pair.key.len() + pair.value.len();
+            if self.filter.matches(indexed_meta_of(pair, self.with_values))
+                && let Some(excerpt) = match_excerpt(pair)
             {
                 self.hits.push(Hit { key: Key(pair.key.clone()), meta: meta_of(pair, self.with_values), excerpt });
             }
             // A pattern can take long for one value, and a clock is read in no time.
-            if self.hits.len() >= self.limit || Instant::now() >= self.late {
-                return Some(at + 1);
+            if self.hits.len() >= self.limit || Instant::now() >= self.soft_deadline {
+                return Some(index + 1);
             }
         }
         None
@@ -175,9 +192,9 @@ impl Sieve {
 }
 
 /// Off the runtime: a pattern may take long. A panic goes on where it was asked for.
-async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
-        Ok(done) => done,
+        Ok(result) => result,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
         // Only a runtime that stops gives work up.
         Err(Err(_)) => std::future::pending().await,
@@ -193,19 +210,19 @@ pub async fn scan_sizes(
     client: &MemberClient,
     prefix: &Key,
     after: Option<&Key>,
-    visible: &Visible,
+    visible: &VisibleKeys,
     budget_bytes: usize,
     deadline: Duration,
 ) -> Result<(Vec<(Key, u64, u64)>, Option<Key>), EtcdError> {
-    let mut reading = Reading::new(Asker::new(client, 0, deadline), visible, prefix, after, false);
-    let (mut sizes, mut read) = (Vec::new(), 0);
-    while let Some(pairs) = reading.next().await? {
-        read += pairs.iter().map(|pair| pair.value.len()).sum::<usize>();
+    let mut scan = RangeScan::new(RangeClient::new(client, 0, deadline), visible, prefix, after, false);
+    let (mut sizes, mut bytes_read) = (Vec::new(), 0);
+    while let Some(pairs) = scan.next().await? {
+        bytes_read += pairs.iter().map(|pair| pair.value.len()).sum::<usize>();
         sizes.extend(pairs.into_iter().map(|pair| {
             let mod_revision = u64::try_from(pair.mod_revision).unwrap_or_default();
             (Key(pair.key), mod_revision, pair.value.len() as u64)
         }));
-        if (read >= budget_bytes || reading.asker.is_late()) && !reading.is_done() {
+        if (bytes_read >= budget_bytes || scan.client.is_past_soft_deadline()) && !scan.is_done() {
             let next = sizes.last().map(|(key, ..)| key.clone());
             return Ok((sizes, next));
         }

@@ -4,13 +4,13 @@
 use async_trait::async_trait;
 use quorate_domain::{
     LeaseId, Timestamp,
+    json_u64::JsonU64,
     keys::{IndexPhase, Key, KeyEntry, KeyMeta, KeyQuery},
-    wide::Wide,
 };
-use quorate_etcd::{Change, MemberClient, PutLease, Range, RangeEnd, Write};
-use quorate_keys::{Index, Keeper, Members, Visible, pager};
+use quorate_etcd::{GuardedTxn, MemberClient, PutLease, Range, RangeEnd, Write};
+use quorate_keys::{IndexMaintainer, IndexSource, KeyIndex, VisibleKeys, pager};
 use quorate_testkit::{
-    etcd::{CALL, EtcdCluster, PATIENCE},
+    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
     until::until,
 };
 use std::sync::{
@@ -20,21 +20,21 @@ use std::sync::{
 use tokio::task::JoinHandle;
 
 /// Members of which the first that answers is taken, unless the gate is closed.
-pub struct Gate {
+pub struct TestIndexSource {
     clients: Mutex<Vec<MemberClient>>,
     closed: AtomicBool,
 }
 
-impl Gate {
-    pub fn to(clients: Vec<MemberClient>) -> Arc<Self> {
+impl TestIndexSource {
+    pub fn from_clients(clients: Vec<MemberClient>) -> Arc<Self> {
         Arc::new(Self { clients: Mutex::new(clients), closed: AtomicBool::new(false) })
     }
 
-    pub fn of(cluster: &EtcdCluster, members: &[usize]) -> Arc<Self> {
-        Self::to(members.iter().map(|&i| cluster.client(i)).collect())
+    pub fn from_members(cluster: &EtcdCluster, members: &[usize]) -> Arc<Self> {
+        Self::from_clients(members.iter().map(|&i| cluster.client(i)).collect())
     }
 
-    pub fn lead_to(&self, cluster: &EtcdCluster, members: &[usize]) {
+    pub fn switch_to(&self, cluster: &EtcdCluster, members: &[usize]) {
         *self.clients.lock().expect("lock") = members.iter().map(|&i| cluster.client(i)).collect();
     }
 
@@ -48,14 +48,14 @@ impl Gate {
 }
 
 #[async_trait]
-impl Members for Gate {
+impl IndexSource for TestIndexSource {
     async fn client(&self) -> Result<MemberClient, String> {
         if self.closed.load(Ordering::SeqCst) {
             return Err("the test keeps it away".to_owned());
         }
         let clients = self.clients.lock().expect("lock").clone();
         for client in clients {
-            let status = client.status(CALL).await;
+            let status = client.status(CALL_TIMEOUT).await;
             // One with users says nothing without a login that may; the keeper hears that itself.
             if status.is_ok_and(|status| status.status.leader.is_some()) || client.endpoint().url.starts_with("https") {
                 return Ok(client);
@@ -71,53 +71,53 @@ impl Members for Gate {
 
 /// Somebody who writes and deletes without end.
 pub struct Churn {
-    done: Arc<AtomicU64>,
-    ended: Arc<AtomicBool>,
+    writes: Arc<AtomicU64>,
+    stopped: Arc<AtomicBool>,
     task: JoinHandle<()>,
 }
 
 impl Churn {
     pub fn start(client: MemberClient, seed: u64) -> Self {
-        let (done, ended) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
-        let (count, end) = (done.clone(), ended.clone());
+        let (write_count, stopped) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
+        let (count, stop) = (write_count.clone(), stopped.clone());
         let task = tokio::spawn(async move {
             let mut random = Random(seed);
-            let lease = client.grant_lease(3600, CALL).await.unwrap_or_default();
-            while !end.load(Ordering::SeqCst) {
+            let lease = client.grant_lease(3600, CALL_TIMEOUT).await.unwrap_or_default();
+            while !stop.load(Ordering::SeqCst) {
                 let written = match random.below(8) {
                     0 => {
-                        let from = name(random.below(3000));
-                        let end = RangeEnd::Before([from.as_slice(), b"~"].concat());
-                        client.delete_range(&from, &end, CALL).await.is_ok()
+                        let from = key_name(random.below(3000));
+                        let range_end = RangeEnd::Before([from.as_slice(), b"~"].concat());
+                        client.delete_range(&from, &range_end, CALL_TIMEOUT).await.is_ok()
                     }
                     _ => {
                         let writes = (0..1 + random.below(4)).map(|i| {
-                            let key = [name(random.below(3000)), format!("/{i}").into_bytes()].concat();
+                            let key = [key_name(random.below(3000)), format!("/{i}").into_bytes()].concat();
                             match random.below(4) {
                                 0 => Write::Delete { key },
-                                1 => Write::Put { key, value: Vec::new(), lease: PutLease::Of(lease) },
+                                1 => Write::Put { key, value: Vec::new(), lease: PutLease::Id(lease) },
                                 _ => Write::Put { key, value: vec![b'v'; 20], lease: PutLease::None },
                             }
                         });
                         let writes = writes.collect();
-                        client.change(&Change { seen: Vec::new(), writes }, CALL).await.is_ok()
+                        client.guarded_txn(&GuardedTxn { guards: Vec::new(), writes }, CALL_TIMEOUT).await.is_ok()
                     }
                 };
                 count.fetch_add(u64::from(written), Ordering::SeqCst);
                 tokio::task::yield_now().await;
             }
         });
-        Self { done, ended, task }
+        Self { writes: write_count, stopped, task }
     }
 
     /// Waits for so many more writes.
-    pub async fn reaches(&mut self, more: u64) {
-        let end = self.done.load(Ordering::SeqCst) + more;
-        until(PATIENCE, "writes are done", async || self.done.load(Ordering::SeqCst) >= end).await;
+    pub async fn wait_for_writes(&mut self, more: u64) {
+        let target = self.writes.load(Ordering::SeqCst) + more;
+        until(SETTLE_TIMEOUT, "writes are done", async || self.writes.load(Ordering::SeqCst) >= target).await;
     }
 
     pub async fn stop(self) {
-        self.ended.store(true, Ordering::SeqCst);
+        self.stopped.store(true, Ordering::SeqCst);
         self.task.await.expect("the writer");
     }
 }
@@ -134,30 +134,36 @@ impl Random {
     }
 }
 
-fn name(i: u64) -> Vec<u8> {
+fn key_name(i: u64) -> Vec<u8> {
     format!("/churn/{:02}/{i:05}", i % 40).into_bytes()
 }
 
 /// Writes `count` keys.
 pub async fn fill(client: &MemberClient, count: u64) {
     let names: Vec<u64> = (0..count).collect();
-    for some in names.chunks(100) {
-        let put = |i: &u64| Write::Put { key: name(*i), value: i.to_string().into_bytes(), lease: PutLease::None };
-        let change = Change { seen: Vec::new(), writes: some.iter().map(put).collect() };
-        assert!(client.change(&change, CALL).await.expect("written").done);
+    for batch in names.chunks(100) {
+        let put = |i: &u64| Write::Put { key: key_name(*i), value: i.to_string().into_bytes(), lease: PutLease::None };
+        let change = GuardedTxn { guards: Vec::new(), writes: batch.iter().map(put).collect() };
+        assert!(client.guarded_txn(&change, CALL_TIMEOUT).await.expect("written").succeeded);
     }
 }
 
 pub async fn put(client: &MemberClient, key: &[u8], value: &[u8]) {
     let write = Write::Put { key: key.to_vec(), value: value.to_vec(), lease: PutLease::None };
-    assert!(client.change(&Change { seen: Vec::new(), writes: vec![write] }, CALL).await.expect("written").done);
+    assert!(
+        client
+            .guarded_txn(&GuardedTxn { guards: Vec::new(), writes: vec![write] }, CALL_TIMEOUT)
+            .await
+            .expect("written")
+            .succeeded
+    );
 }
 
 /// Compacts all that is past.
 pub async fn compact(client: &MemberClient) {
-    let (revision, _) = everything(client).await;
+    let (revision, _) = read_all_keys(client).await;
     let revision = revision.cast_signed();
-    let compacted = client.call(CALL, async |etcd| {
+    let compacted = client.call(CALL_TIMEOUT, async |etcd| {
         etcd.kv_client().compact(revision, None).await?;
         Ok(())
     });
@@ -165,16 +171,16 @@ pub async fn compact(client: &MemberClient) {
 }
 
 /// etcd's own answer: the revision, and every key.
-pub async fn everything(client: &MemberClient) -> (u64, Vec<(Vec<u8>, KeyMeta)>) {
-    let reply = client.range(&Range { end: RangeEnd::Last, ..Range::default() }, CALL).await.expect("all keys");
+pub async fn read_all_keys(client: &MemberClient) -> (u64, Vec<(Vec<u8>, KeyMeta)>) {
+    let reply = client.range(&Range { end: RangeEnd::Last, ..Range::default() }, CALL_TIMEOUT).await.expect("all keys");
     let pairs = reply.pairs.into_iter().map(|pair| {
-        let number = |n: i64| Wide(n.cast_unsigned());
+        let number = |n: i64| JsonU64(n.cast_unsigned());
         let meta = KeyMeta {
             create_revision: number(pair.create_revision),
             mod_revision: number(pair.mod_revision),
             version: number(pair.version),
             lease: (pair.lease != 0).then_some(LeaseId(pair.lease.cast_unsigned())),
-            size: Some(Wide(pair.value.len() as u64)),
+            size: Some(JsonU64(pair.value.len() as u64)),
             changed_at: None,
         };
         (pair.key, meta)
@@ -182,8 +188,8 @@ pub async fn everything(client: &MemberClient) -> (u64, Vec<(Vec<u8>, KeyMeta)>)
     (reply.revision.cast_unsigned(), pairs.collect())
 }
 
-pub async fn live(keeper: &Keeper) {
-    until(PATIENCE, "the index is live", async || keeper.state().phase == IndexPhase::Live).await;
+pub async fn wait_until_live(maintainer: &IndexMaintainer) {
+    until(SETTLE_TIMEOUT, "the index is live", async || maintainer.state().phase == IndexPhase::Live).await;
 }
 
 pub fn query(prefix: &str, separator: &str, limit: u32) -> KeyQuery {
@@ -192,7 +198,7 @@ pub fn query(prefix: &str, separator: &str, limit: u32) -> KeyQuery {
 }
 
 /// All entries of the index, page by page.
-pub fn all_of(index: &Index, query: &KeyQuery, visible: &Visible) -> Vec<KeyEntry> {
+pub fn index_entries(index: &KeyIndex, query: &KeyQuery, visible: &VisibleKeys) -> Vec<KeyEntry> {
     let (mut query, mut entries) = (query.clone(), Vec::new());
     loop {
         let (page, next, _) = index.page(&query, visible);
@@ -205,19 +211,19 @@ pub fn all_of(index: &Index, query: &KeyQuery, visible: &Visible) -> Vec<KeyEntr
 }
 
 /// Every key of the index.
-pub fn shown(index: &Index) -> Vec<(Vec<u8>, KeyMeta)> {
-    let entries = all_of(index, &query("", "", 1000), &Visible::all());
+pub fn indexed_keys(index: &KeyIndex) -> Vec<(Vec<u8>, KeyMeta)> {
+    let entries = index_entries(index, &query("", "", 1000), &VisibleKeys::all());
     entries.into_iter().map(|entry| (entry.name.0, entry.meta.expect("a key"))).collect()
 }
 
 /// All entries from etcd, page by page.
-pub async fn pages(client: &MemberClient, query: &KeyQuery, visible: &Visible) -> Vec<KeyEntry> {
+pub async fn etcd_entries(client: &MemberClient, query: &KeyQuery, visible: &VisibleKeys) -> Vec<KeyEntry> {
     let (mut query, mut entries) = (query.clone(), Vec::new());
     loop {
-        let page = pager::page(client, &query, visible, CALL).await.expect("a page");
+        let page = pager::page(client, &query, visible, CALL_TIMEOUT).await.expect("a page");
         assert_eq!(page.note, "");
         entries.extend(page.entries);
-        query.revision = Some(Wide(page.revision));
+        query.revision = Some(JsonU64(page.revision));
         query.after = page.next;
         if query.after.is_none() {
             return entries;

@@ -62,7 +62,7 @@ const PAIRS: [(Side, &str, &str); 4] = [
 const TRUST: [(Side, &str); 2] = [(Side::Client, "trusted-ca-file"), (Side::Peer, "peer-trusted-ca-file")];
 
 /// Prints only certificate blocks, because a certificate file can also contain the key.
-const READ: &str = r#"set -eu
+const READ_SCRIPT: &str = r#"set -eu
 for file; do
   stat -L -c '|%U %G %a' -- "$file"
   sed -n '/-----BEGIN CERTIFICATE-----/,/-----END /{/PRIVATE KEY/q;p;}' -- "$file"
@@ -83,16 +83,17 @@ impl TlsFiles {
             return Ok(Self::default());
         }
         let arguments: Vec<&str> = paths.iter().map(String::as_str).collect();
-        let output = host.run(Command::script(READ, &arguments).root()).await.map_err(|error| error.to_string())?;
+        let output =
+            host.run(Command::script(READ_SCRIPT, &arguments).root()).await.map_err(|error| error.to_string())?;
         if !output.success() {
             return Err(format!("cannot read the TLS files: {}", String::from_utf8_lossy(&output.stderr).trim()));
         }
         let text = output.text();
         let contents = arguments.into_iter().zip(text.split('|').skip(1));
-        Self::of(config, &contents.filter_map(|(path, text)| Some((path, parse(text)?))).collect())
+        Self::from_contents(config, &contents.filter_map(|(path, text)| Some((path, parse(text)?))).collect())
     }
 
-    fn of(config: &MemberConfig, contents: &BTreeMap<&str, (Ownership, &str)>) -> Result<Self, String> {
+    fn from_contents(config: &MemberConfig, contents: &BTreeMap<&str, (Ownership, &str)>) -> Result<Self, String> {
         let content = |path: &str| {
             let (ownership, pem) = contents.get(path).ok_or_else(|| format!("cannot read {path}"))?;
             let info = quorate_pki::inspect(pem).map_err(|error| format!("{path}: {error}"))?;
@@ -128,7 +129,7 @@ impl TlsFiles {
 /// Splits what `READ` prints for one file into its ownership and its certificates.
 fn parse(text: &str) -> Option<(Ownership, &str)> {
     let (head, pem) = text.split_once('\n')?;
-    let mut words = head.split_whitespace();
-    let (owner, group, mode) = (words.next()?, words.next()?, words.next()?);
+    let mut fields = head.split_whitespace();
+    let (owner, group, mode) = (fields.next()?, fields.next()?, fields.next()?);
     Some((Ownership::new(owner, group, u32::from_str_radix(mode, 8).ok()?), pem))
 }

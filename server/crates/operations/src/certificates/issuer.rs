@@ -21,11 +21,11 @@ pub fn issuer(
     files: &TlsFiles,
     now: Timestamp,
 ) -> Result<Issuer, Check> {
-    let failed = |answer: String, advice: &str| Check::new("certificate", member, Verdict::Fail, answer, advice);
+    let failed = |message: String, advice: &str| Check::new("certificate", member, Verdict::Fail, message, advice);
     let from_ca = match &pki.current {
-        Some(ca) => usable(ca, files, now)
-            .map(|()| Issuer::Ca(CaSlot::Current))
-            .map_err(|why| failed(format!("the CA {why}"), "Import the CA that the members trust, or rotate the CA")),
+        Some(ca) => check_usable(ca, files, now).map(|()| Issuer::Ca(CaSlot::Current)).map_err(|reason| {
+            failed(format!("the CA {reason}"), "Import the CA that the members trust, or rotate the CA")
+        }),
         None => Err(failed(
             "the console has neither the CA key nor a certificate for this member".into(),
             &format!("On the Security tab, import the cluster's CA or upload a certificate for {member}"),
@@ -35,10 +35,10 @@ pub fn issuer(
     if from_ca.is_ok() && supplied.validity(now) != Validity::Valid {
         return from_ca;
     }
-    let refused = |why: String| {
-        failed(format!("the uploaded certificate {why}"), &format!("Upload another certificate for {member}"))
+    let refused = |reason: String| {
+        failed(format!("the uploaded certificate {reason}"), &format!("Upload another certificate for {member}"))
     };
-    usable(supplied, files, now).map_err(refused)?;
+    check_usable(supplied, files, now).map_err(refused)?;
     let missing = names.iter().filter(|name| !is_loopback(name) && !quorate_pki::covers(supplied, name));
     match missing.map(String::as_str).collect::<Vec<_>>().as_slice() {
         [] => Ok(Issuer::Supplied { member: member.to_owned() }),
@@ -46,7 +46,7 @@ pub fn issuer(
     }
 }
 
-fn usable(info: &CertificateInfo, files: &TlsFiles, now: Timestamp) -> Result<(), String> {
+fn check_usable(info: &CertificateInfo, files: &TlsFiles, now: Timestamp) -> Result<(), String> {
     quorate_pki::check_dates(&info.pem, now).map_err(|error| error.to_string())?;
     match files.trust.iter().find(|file| !quorate_pki::trusts(&file.pem, &info.pem, now)) {
         Some(file) => Err(format!("\"{}\" does not chain to a valid CA in {}", info.subject, file.path)),
@@ -73,10 +73,10 @@ mod tests {
     }
 
     #[test]
-    fn the_ca_must_be_present_trusted_and_valid() {
+    fn ca_must_be_present_trusted_and_valid() {
         let [ca, other] = ["a", "b"].map(|name| Authority::generate(name, NOW).expect("a CA"));
         let pki = ClusterPki { current: inspect(&ca.pair().certificate).ok(), ..ClusterPki::default() };
-        let refusal = |pki, files, now| issuer(pki, "m1", &[], &files, now).expect_err("refused").answer;
+        let refusal = |pki, files, now| issuer(pki, "m1", &[], &files, now).expect_err("refused").message;
         assert_eq!(issuer(&pki, "m1", &[], &trusting(&ca), NOW), Ok(Issuer::Ca(CaSlot::Current)));
         assert!(refusal(&pki, trusting(&other), NOW).contains("/ca.pem"));
         assert!(refusal(&pki, trusting(&ca), NOW.plus_millis(11 * YEAR)).contains("expired"));
@@ -84,14 +84,14 @@ mod tests {
     }
 
     #[test]
-    fn an_uploaded_certificate_needs_every_name_and_yields_to_the_ca_when_it_expires() {
+    fn uploaded_certificate_must_cover_all_names_and_be_valid() {
         let ca = Authority::generate("a", NOW).expect("a CA");
         let pair = ca.issue_member("m1", &["10.0.0.1".into()], NOW).expect("issued");
         let supplied = [("m1".to_owned(), inspect(&pair.certificate).expect("readable"))].into();
         let pki = ClusterPki { current: inspect(&ca.pair().certificate).ok(), supplied, ..ClusterPki::default() };
         let choose = |name: &str, now| issuer(&pki, "m1", &[name.into(), "localhost".into()], &trusting(&ca), now);
         assert_eq!(choose("10.0.0.1", NOW), Ok(Issuer::Supplied { member: "m1".into() }));
-        assert!(choose("10.0.0.2", NOW).expect_err("refused").answer.ends_with("names 10.0.0.2"));
+        assert!(choose("10.0.0.2", NOW).expect_err("refused").message.ends_with("names 10.0.0.2"));
         assert_eq!(choose("10.0.0.1", NOW.plus_millis(YEAR)), Ok(Issuer::Ca(CaSlot::Current)));
     }
 }

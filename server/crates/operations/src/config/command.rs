@@ -165,13 +165,14 @@ mod tests {
     fn run(command: &str) -> Result<String, String> {
         let variables = [("N", "a b"), ("ARGS", "--x 1 --y='2 3'"), ("SHORT", "-x 1")];
         let words = unit::words(command, 0).into_iter().map(|word| word.text).collect();
-        let found = parse(words, &variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into())?;
-        let settings = found.assignments.iter().chain(&found.flags).map(|(name, value)| format!("|{name}={value}"));
-        Ok(found.program.clone() + &settings.collect::<String>())
+        let invocation = parse(words, &variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into())?;
+        let settings =
+            invocation.assignments.iter().chain(&invocation.flags).map(|(name, value)| format!("|{name}={value}"));
+        Ok(invocation.program.clone() + &settings.collect::<String>())
     }
 
     #[test]
-    fn expansion_and_wrappers_lead_to_the_flags() {
+    fn finds_flags_through_variable_expansion_and_wrappers() {
         for (command, expected) in [
             ("/bin/etcd $ARGS $UNSET -z", "/bin/etcd|x=1|y=2 3|z=true"),
             ("-/bin/etcd --n=${N} --m=$N --d=$$ --e ${UNSET}", "/bin/etcd|d=$|e=|m=$N|n=a b"),

@@ -1,7 +1,9 @@
 //! Changes settings. Each change yields candidate edits, least invasive first. The first candidate that resolves to exactly the
 //! requested settings is used, so precedence and quoting are decided by the same code that reads a configuration.
 
-use super::{Change, ConfigFile, FileRole, MemberConfig, env_file, inline, resolve::variable_of, text, unit, yaml};
+use super::{
+    ConfigFile, FileRole, MemberConfig, SettingChange, env_file, inline, resolve::variable_of, text, unit, yaml,
+};
 
 /// Sorts after other drop-ins, so that it overrides them.
 const OVERRIDE_NAME: &str = "zz-quorate.conf";
@@ -15,7 +17,7 @@ impl MemberConfig {
     ///
     /// # Errors
     /// A setting cannot be changed without affecting others, or its value cannot be stored in this layout.
-    pub fn with(&self, changes: &[Change]) -> Result<Self, String> {
+    pub fn with(&self, changes: &[SettingChange]) -> Result<Self, String> {
         changes.iter().try_fold(self.clone(), |config, (name, value)| {
             let value = value.as_deref().filter(|value| !value.is_empty());
             if config.get(name) == value { Ok(config) } else { config.with_one(name, value) }
@@ -31,9 +33,9 @@ impl MemberConfig {
             return Err(format!("cannot set {name} in {}: the value must not contain {c:?}", main.path));
         }
         let candidates = match value {
-            _ if is_yaml => vec![self.replacing(main, yaml::edit(&main.text, name, value))],
-            Some(value) => self.setting(name, value),
-            None => self.unsetting(name),
+            _ if is_yaml => vec![self.with_file_text(main, yaml::edit(&main.text, name, value))],
+            Some(value) => self.candidates_to_set(name, value),
+            None => self.candidates_to_unset(name),
         };
         let mut expected = self.settings().clone();
         expected.remove(name);
@@ -55,33 +57,34 @@ impl MemberConfig {
         }
     }
 
-    fn setting(&self, name: &str, value: &str) -> Vec<Candidate> {
+    fn candidates_to_set(&self, name: &str, value: &str) -> Vec<Candidate> {
         let variable = variable_of(name);
         let mut candidates = Vec::new();
         if let Some(written) = self.inline_name(name) {
-            for (file, found) in self.occurrences(&[written]) {
-                if let Some(referenced) = found.variable(&file.text) {
-                    candidates.extend(self.assigning(referenced, value));
+            for (file, occurrence) in self.occurrences(&[written]) {
+                if let Some(referenced) = occurrence.variable(&file.text) {
+                    candidates.extend(self.candidates_to_assign(referenced, value));
                 }
-                let texts = spellings(&file, value).map(|value| found.set(&file.text, &value));
-                candidates.extend(texts.map(|text| self.replacing(&file, text)));
+                let texts = quoting_variants(&file, value).map(|value| occurrence.set(&file.text, &value));
+                candidates.extend(texts.map(|text| self.with_file_text(&file, text)));
             }
         } else if self.prefers_flags() && !self.resolved.assigned_in.contains_key(&variable) {
             let flags: Vec<&str> = self.resolved.inline.iter().map(String::as_str).collect();
-            for (file, found) in self.occurrences(&flags) {
-                let texts = spellings(&file, value).map(|value| found.add_after(&file.text, name, &value));
-                candidates.extend(texts.map(|text| self.replacing(&file, text)));
+            for (file, occurrence) in self.occurrences(&flags) {
+                let texts = quoting_variants(&file, value).map(|value| occurrence.add_after(&file.text, name, &value));
+                candidates.extend(texts.map(|text| self.with_file_text(&file, text)));
             }
         }
-        candidates.extend(self.assigning(&variable, value));
+        candidates.extend(self.candidates_to_assign(&variable, value));
         candidates
     }
 
-    fn unsetting(&self, name: &str) -> Vec<Candidate> {
+    fn candidates_to_unset(&self, name: &str) -> Vec<Candidate> {
         let variable = variable_of(name);
         let without_flag = self.inline_name(name).and_then(|written| {
-            self.occurrences(&[written]).into_iter().find_map(|(file, found)| {
-                let after = self.with_files(self.replacing(&file, text::cut(&file.text, found.whole))).ok()?;
+            self.occurrences(&[written]).into_iter().find_map(|(file, occurrence)| {
+                let after =
+                    self.with_files(self.with_file_text(&file, text::remove_word(&file.text, occurrence.span))).ok()?;
                 after.inline_name(name).is_none().then_some(after)
             })
         });
@@ -91,7 +94,7 @@ impl MemberConfig {
             false => ConfigFile { text: without_variable(file, &variable), ..file.clone() },
         });
         // etcd treats an empty variable as unset, which also overrides a packaged unit.
-        [removed.collect::<Candidate>()].into_iter().chain(base.assigning(&variable, "")).collect()
+        [removed.collect::<Candidate>()].into_iter().chain(base.candidates_to_assign(&variable, "")).collect()
     }
 
     /// The flag or variable by which the command line sets `name`, if it does.
@@ -116,15 +119,15 @@ impl MemberConfig {
             files.push(ConfigFile { text, ..file });
         }
         let in_file = |file: &ConfigFile| {
-            let mut found: Vec<_> = names.iter().flat_map(|name| inline::find(&file.text, name)).collect();
-            found.sort_by_key(|found| found.whole.start);
-            found.into_iter().rev().map(|found| (file.clone(), found)).collect::<Vec<_>>()
+            let mut occurrences: Vec<_> = names.iter().flat_map(|name| inline::find(&file.text, name)).collect();
+            occurrences.sort_by_key(|occurrences| occurrences.span.start);
+            occurrences.into_iter().rev().map(|occurrences| (file.clone(), occurrences)).collect::<Vec<_>>()
         };
         files.iter().flat_map(in_file).collect()
     }
 
     /// Assigns a variable where it is assigned now, with the other settings, in an environment file, or in the override drop-in.
-    fn assigning(&self, variable: &str, value: &str) -> Vec<Candidate> {
+    fn candidates_to_assign(&self, variable: &str, value: &str) -> Vec<Candidate> {
         let current = self.resolved.assigned_in.get(variable).and_then(|path| self.file(path));
         let main = Some(self.main_file()).filter(|main| self.resolved.sources.values().any(|s| s.file == main.path));
         let existing = self.files.iter().rev().filter(|file| file.role == FileRole::Environment);
@@ -132,7 +135,7 @@ impl MemberConfig {
         let absent = self.resolved.absent.iter().rev().map(|path| ConfigFile::new(FileRole::Environment, path, ""));
         let assign = |file: ConfigFile| {
             let set = if file.is_unit() { unit::set_variable } else { env_file::set };
-            self.replacing(&file, set(&file.text, variable, value))
+            self.with_file_text(&file, set(&file.text, variable, value))
         };
         editable.chain(absent).chain([self.override_file()]).map(assign).collect()
     }
@@ -144,10 +147,10 @@ impl MemberConfig {
     }
 
     /// The files with `file` replaced or added.
-    fn replacing(&self, file: &ConfigFile, text: String) -> Candidate {
+    fn with_file_text(&self, file: &ConfigFile, text: String) -> Candidate {
         let (mut files, edited) = (self.files.clone(), ConfigFile { text, ..file.clone() });
         match files.iter().position(|old| old.path == file.path) {
-            Some(at) => files[at] = edited,
+            Some(index) => files[index] = edited,
             None => files.push(edited),
         }
         files
@@ -163,7 +166,7 @@ pub(super) fn without_variable(file: &ConfigFile, variable: &str) -> String {
 }
 
 /// The ways to write a flag's value. Which one is right depends on the quotes around the flag.
-fn spellings(file: &ConfigFile, value: &str) -> impl Iterator<Item = String> {
+fn quoting_variants(file: &ConfigFile, value: &str) -> impl Iterator<Item = String> {
     let value = if file.is_unit() { value.replace('%', "%%") } else { value.to_owned() };
     let quoted = (!text::is_plain(&value)).then(|| [text::double_quoted(&value), format!("'{value}'")]);
     [value].into_iter().chain(quoted.into_iter().flatten())

@@ -107,8 +107,8 @@ mod tests {
             ("A=$B\r\n", "$B"),
             ("#A=1\n;A=2\nA=\n", ""),
         ] {
-            let found: Vec<(&str, String)> = parse(text).into_iter().map(|a| (a.name, a.value)).collect();
-            assert_eq!(found, [("A", expected.to_owned())], "{text}");
+            let parsed: Vec<(&str, String)> = parse(text).into_iter().map(|a| (a.name, a.value)).collect();
+            assert_eq!(parsed, [("A", expected.to_owned())], "{text}");
         }
     }
 

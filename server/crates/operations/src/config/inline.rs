@@ -6,7 +6,7 @@ use std::ops::Range;
 
 pub(super) struct Occurrence {
     /// Name and value, with their quotes.
-    pub whole: Range<usize>,
+    pub span: Range<usize>,
     /// The value without its quotes; `None` for a boolean flag without a value.
     value: Option<Range<usize>>,
 }
@@ -37,7 +37,7 @@ fn occurrence(text: &str, name: Range<usize>) -> Option<Occurrence> {
     let quoted = ['"', '\''].into_iter().any(|quote| {
         text[end..].starts_with(quote) && before.strip_suffix(quote).is_some_and(|t| t.ends_with(char::is_whitespace))
     });
-    Some(Occurrence { whole: before.len() - usize::from(quoted)..end + usize::from(quoted), value })
+    Some(Occurrence { span: before.len() - usize::from(quoted)..end + usize::from(quoted), value })
 }
 
 /// The value that starts at `start`, and the end of its closing quote.
@@ -69,13 +69,14 @@ impl Occurrence {
     pub fn set(&self, text: &str, value: &str) -> String {
         match &self.value {
             Some(old) => splice(text, old.clone(), value),
-            None => splice(text, self.whole.end..self.whole.end, &format!("={value}")),
+            None => splice(text, self.span.end..self.span.end, &format!("={value}")),
         }
     }
 
     /// `text` with a new flag after this one, on a line of its own if this one has one.
     pub fn add_after(&self, text: &str, name: &str, value: &str) -> String {
-        let separator = Some(separator(text, self.whole.start)).filter(|found| found.contains('\n')).unwrap_or(" ");
-        splice(text, self.whole.end..self.whole.end, &format!("{separator}--{name}={value}"))
+        let separator =
+            Some(separator(text, self.span.start)).filter(|whitespace| whitespace.contains('\n')).unwrap_or(" ");
+        splice(text, self.span.end..self.span.end, &format!("{separator}--{name}={value}"))
     }
 }

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::steps::{
     current_and_legacy,
-    files::{Ownership, kept_path},
+    files::{Ownership, backup_path},
 };
 use quorate_remote::{Command, Host, RemoteError};
 use std::time::Duration;
@@ -97,12 +97,12 @@ impl MemberConfig {
         loop {
             match resolve(unit, files.clone(), context.clone()) {
                 Ok(config) => return Ok(config),
-                Err(Unresolved::Invalid(why)) => return Err(ReadError::Files(why)),
+                Err(Unresolved::Invalid(reason)) => return Err(ReadError::Files(reason)),
                 Err(Unresolved::Needs(role, pattern)) => {
-                    let mut found = parse(&run(host, &["pattern", &pattern]).await?, role);
-                    context.matches.insert(pattern, found.iter().map(|file| file.loaded_as.clone()).collect());
-                    found.retain(|file| !files.contains(file));
-                    files.extend(found);
+                    let mut matched = parse(&run(host, &["pattern", &pattern]).await?, role);
+                    context.matches.insert(pattern, matched.iter().map(|file| file.loaded_as.clone()).collect());
+                    matched.retain(|file| !files.contains(file));
+                    files.extend(matched);
                 }
             }
         }
@@ -112,24 +112,25 @@ impl MemberConfig {
     ///
     /// # Errors
     /// As [`Self::read`].
-    pub async fn as_kept(&self, host: &Host, token: &str) -> Result<Option<Self>, String> {
+    pub async fn before_operation(&self, host: &Host, token: &str) -> Result<Option<Self>, String> {
         // Release 0.1.0 used another directory, and at first named a copy after the link instead of its target.
-        let copies = |file: &ConfigFile| {
-            [&file.path, &file.loaded_as].map(|path| current_and_legacy(&kept_path(path, token))).concat()
+        let backup_paths = |file: &ConfigFile| {
+            [&file.path, &file.loaded_as].map(|path| current_and_legacy(&backup_path(path, token))).concat()
         };
-        let mut paths: Vec<String> = self.files.iter().flat_map(copies).collect();
+        let mut paths: Vec<String> = self.files.iter().flat_map(backup_paths).collect();
         paths.extend(self.files.iter().map(|file| absent_marker(&file.path, token)));
         paths.sort();
         paths.dedup();
         let arguments: Vec<&str> = ["paths"].into_iter().chain(paths.iter().map(String::as_str)).collect();
-        let kept = parse(&run(host, &arguments).await.map_err(|error| error.to_string())?, FileRole::Yaml);
-        if kept.is_empty() {
+        let backups = parse(&run(host, &arguments).await.map_err(|error| error.to_string())?, FileRole::Yaml);
+        if backups.is_empty() {
             return Ok(None);
         }
-        let text_of = |path: &String| kept.iter().find(|copy| copy.loaded_as == *path).map(|copy| copy.text.clone());
+        let text_of =
+            |path: &String| backups.iter().find(|backup| backup.loaded_as == *path).map(|backup| backup.text.clone());
         let existed = self.files.iter().filter(|file| text_of(&absent_marker(&file.path, token)).is_none());
         let restore = |file: &ConfigFile| {
-            let text = copies(file).iter().find_map(text_of).unwrap_or_else(|| file.text.clone());
+            let text = backup_paths(file).iter().find_map(text_of).unwrap_or_else(|| file.text.clone());
             ConfigFile { text, ..file.clone() }
         };
         self.with_files(existed.map(restore).collect()).map(Some)
@@ -139,7 +140,7 @@ impl MemberConfig {
 async fn run(host: &Host, arguments: &[&str]) -> Result<Vec<String>, ReadError> {
     // Boxed, because the callers' nested futures would exceed the compiler's depth limit.
     let output = Box::pin(host.run(Command::script(SCRIPT, arguments).root().deadline(DEADLINE))).await?;
-    let failed = |why: &str| Err(ReadError::Files(format!("cannot read etcd's configuration: {why}")));
+    let failed = |reason: &str| Err(ReadError::Files(format!("cannot read etcd's configuration: {reason}")));
     match (output.truncated, output.success()) {
         (true, _) => failed("the files are larger than 1 MiB"),
         (false, false) => failed(output.error_text().trim()),

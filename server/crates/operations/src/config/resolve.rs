@@ -107,8 +107,9 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     variables
         .retain(|name, value| !service.unset.contains(name) && !service.unset.contains(&format!("{name}={value}")));
 
-    let invocation = command::parse(service.command.clone(), &variables)
-        .map_err(|why| Unresolved::Invalid(format!("cannot determine etcd's settings: ExecStart of {name} {why}")))?;
+    let invocation = command::parse(service.command.clone(), &variables).map_err(|reason| {
+        Unresolved::Invalid(format!("cannot determine etcd's settings: ExecStart of {name} {reason}"))
+    })?;
     resolved.inline = invocation.flags.keys().chain(invocation.assignments.keys()).cloned().collect();
     variables.extend(invocation.assignments);
     variables.retain(|variable, _| is_setting(variable));
@@ -119,7 +120,7 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
             let path = text::absolute(&working_directory, &path);
             let file = lookup(&files, &context, FileRole::Yaml, &path)?.pop().ok_or_else(|| not_found(&path))?;
             resolved.settings = yaml::parse(&file.text)
-                .map_err(|why| Unresolved::Invalid(format!("{path} is not valid YAML: {why}")))?;
+                .map_err(|reason| Unresolved::Invalid(format!("{path} is not valid YAML: {reason}")))?;
             resolved.ignored.extend(variables.iter().map(|(variable, value)| format!("{variable}={value}")));
             resolved.ignored.extend(flags.iter().map(|(flag, value)| format!("--{flag}={value}")));
         }
@@ -143,8 +144,8 @@ fn service(name: &str, files: &[ConfigFile], context: &Context, resolved: &mut R
     let mut service = Service::default();
     for file in files.iter().filter(|file| file.is_unit()) {
         for directive in unit::service_directives(&file.text) {
-            let value = unit::specifiers(&directive.value(), name, context);
-            let words = directive.words().into_iter().map(|word| unit::specifiers(&word.text, name, context));
+            let value = unit::expand_specifiers(&directive.value(), name, context);
+            let words = directive.words().into_iter().map(|word| unit::expand_specifiers(&word.text, name, context));
             match directive.key.as_str() {
                 "Environment" if value.is_empty() => service.environment.clear(),
                 "Environment" => service.environment.extend(words.filter_map(|word| {
@@ -179,16 +180,17 @@ fn environment(
     let mut assignments = service.environment.clone();
     for entry in &service.environment_files {
         let pattern = entry.strip_prefix('-').unwrap_or(entry);
-        let found = lookup(files, context, FileRole::Environment, pattern)?;
-        if found.is_empty() && !entry.starts_with('-') {
+        let matched = lookup(files, context, FileRole::Environment, pattern)?;
+        if matched.is_empty() && !entry.starts_with('-') {
             return Err(not_found(pattern));
         }
-        if found.is_empty() && !pattern.contains(['*', '?', '[']) {
+        if matched.is_empty() && !pattern.contains(['*', '?', '[']) {
             absent.push(pattern.to_owned());
         }
-        for file in found {
-            let valid = env_file::parse(&file.text).into_iter().filter(|found| text::is_variable(found.name));
-            assignments.extend(valid.map(|found| (found.name.to_owned(), found.value, file.path.clone())));
+        for file in matched {
+            let valid = env_file::parse(&file.text).into_iter().filter(|assignment| text::is_variable(assignment.name));
+            assignments
+                .extend(valid.map(|assignment| (assignment.name.to_owned(), assignment.value, file.path.clone())));
         }
     }
     Ok(assignments)

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, ops::Range};
 
 /// Replaces the rest of a line. `write` restores the line on the host.
 const HIDDEN: &str = "<hidden>";
-const HARMLESS: [&str; 13] = [
+const PUBLIC_VARIABLES: [&str; 13] = [
     "DAEMON_ARGS",
     "ETCDCTL_API",
     "ETCDCTL_CACERT",
@@ -26,7 +26,7 @@ const HARMLESS: [&str; 13] = [
 pub(super) fn is_private(name: &str, command: &str) -> bool {
     let mut references = command.split('$').skip(1).map(|rest| rest.trim_start_matches('{'));
     let expanded = references.any(|rest| rest.split(|c: char| !c.is_alphanumeric() && c != '_').next() == Some(name));
-    let harmless = name.starts_with("ETCD_") || name.ends_with("_FILE") || HARMLESS.contains(&name) || expanded;
+    let harmless = name.starts_with("ETCD_") || name.ends_with("_FILE") || PUBLIC_VARIABLES.contains(&name) || expanded;
     !harmless || ["PASS", "SECRET"].iter().any(|word| name.contains(word))
 }
 

@@ -42,34 +42,34 @@ pub(super) fn member(files: &[(&str, &str)]) -> MemberConfig {
 
 /// The files that differ after the changes. An empty value unsets a setting.
 fn edited(before: &MemberConfig, changes: &[(&str, &str)]) -> Vec<(String, String)> {
-    let changes: Vec<Change> = changes.iter().map(|(name, value)| (*name, Some((*value).to_owned()))).collect();
+    let changes: Vec<SettingChange> = changes.iter().map(|(name, value)| (*name, Some((*value).to_owned()))).collect();
     let after = before.with(&changes).expect("the changes apply");
     assert_eq!(after.with(&changes).as_ref(), Ok(&after), "a second time changes nothing");
     let changed = after.files.into_iter().filter(|file| !before.files.contains(file));
     changed.map(|file| (file.path, file.text)).collect()
 }
 
-fn only(path: &str, text: &str) -> Vec<(String, String)> {
+fn single_file(path: &str, text: &str) -> Vec<(String, String)> {
     vec![(path.into(), text.into())]
 }
 
 #[test]
-fn debian_overrides_its_unit_in_the_defaults_file() {
+fn debian_settings_are_overridden_in_the_defaults_file() {
     let config = member(&[(PACKAGED, DEBIAN), (DEFAULTS, "# ETCD_NAME=\"default\"\n")]);
     assert_eq!((config.get("name"), config.user.as_str(), config.group.as_str()), (Some("db1"), "etcd", "etcd"));
     assert_eq!(config.on_host("db2").expect("resolves").get("name"), Some("db2"));
     assert_eq!(config.main_file().path, DEFAULTS);
     let expected = "# ETCD_NAME=\"default\"\nETCD_NAME=\"n1\"\nETCD_DATA_DIR=\"\"\n";
-    assert_eq!(edited(&config, &[("name", "n1"), ("data-dir", "")]), only(DEFAULTS, expected));
-    assert_eq!(edited(&member(&[(PACKAGED, DEBIAN)]), &[("name", "n1")]), only(DEFAULTS, "ETCD_NAME=\"n1\"\n"));
+    assert_eq!(edited(&config, &[("name", "n1"), ("data-dir", "")]), single_file(DEFAULTS, expected));
+    assert_eq!(edited(&member(&[(PACKAGED, DEBIAN)]), &[("name", "n1")]), single_file(DEFAULTS, "ETCD_NAME=\"n1\"\n"));
 }
 
 #[test]
-fn flags_in_a_variable_are_edited_there() {
+fn flags_in_daemon_args_are_edited_in_place() {
     let config = member(&[(PACKAGED, DEBIAN), (DEFAULTS, "DAEMON_ARGS=\"--log-level info --enable-v2\"")]);
     let changes = [("log-level", "warn"), ("snapshot-count", "5"), ("enable-v2", ""), ("wal-dir", "/my wal")];
     let expected = "DAEMON_ARGS=\"--log-level warn --snapshot-count=5 --wal-dir='/my wal'\"";
-    assert_eq!(edited(&config, &changes), only(DEFAULTS, expected));
+    assert_eq!(edited(&config, &changes), single_file(DEFAULTS, expected));
 }
 
 #[test]
@@ -79,14 +79,14 @@ fn a_flag_whose_value_is_a_variable_changes_through_the_variable() {
     assert_eq!(config.path("data-dir").as_deref(), Some("/var/lib/etcd/a.etcd"));
     assert_eq!(config.conflicts(), ["data-dir", "name"]);
     let expected = "#[Member]\r\nETCD_DATA_DIR=\"a.etcd\"\r\nETCD_NAME=\"b\"\r\nETCD_LOG_LEVEL=\"warn\"\r\n";
-    assert_eq!(edited(&config, &[("name", "b"), ("log-level", "warn")]), only(conf, expected));
+    assert_eq!(edited(&config, &[("name", "b"), ("log-level", "warn")]), single_file(conf, expected));
 }
 
 #[test]
-fn a_variable_that_two_flags_share_is_left_alone() {
+fn variable_shared_by_two_flags_is_not_changed() {
     let unit = "[Service]\nEnvironment=URL=http://a:1\nExecStart=/bin/etcd --listen-peer-urls=${URL} --x=${URL}\n";
     let expected = unit.replace("urls=${URL}", "urls=http://b:1");
-    assert_eq!(edited(&member(&[(LOCAL, unit)]), &[("listen-peer-urls", "http://b:1")]), only(LOCAL, &expected));
+    assert_eq!(edited(&member(&[(LOCAL, unit)]), &[("listen-peer-urls", "http://b:1")]), single_file(LOCAL, &expected));
 }
 
 #[test]
@@ -97,24 +97,27 @@ fn kubespray_and_autobase_keep_their_quoting_and_their_other_variables() {
         let config = member(&[(LOCAL, unit), ("/etc/etcd.env", &text)]);
         assert_eq!((config.settings().len(), config.tool("etcdutl").as_str()), (1, "/usr/local/bin/etcdutl"));
         let expected = format!("{}ETCD_PEER_CERT_FILE={quote}/p{quote}\n", text.replacen('a', "b", 1));
-        assert_eq!(edited(&config, &[("name", "b"), ("peer-cert-file", "/p")]), only("/etc/etcd.env", &expected));
+        assert_eq!(
+            edited(&config, &[("name", "b"), ("peer-cert-file", "/p")]),
+            single_file("/etc/etcd.env", &expected)
+        );
     }
     assert_eq!(try_member(&[(LOCAL, unit)]), Err("/etc/etcd.env not found".into()));
 }
 
 #[test]
-fn pigsty_has_nested_tls_settings_and_its_file_disables_flags_and_variables() {
+fn pigsty_yaml_has_nested_tls_and_overrides_flags_and_variables() {
     let unit =
         "[Service]\nEnvironment=ETCD_NAME=x HOME=/\nExecStart=/usr/bin/etcd --config-file /e.yml --log-level=info\n";
     let yaml = "---\nname: e1\nauto-compaction-retention: 24h\nenable-v2: no\npeer-transport-security:\n  cert-file: /a\n  \
                 key-file: /b\n";
     let config = member(&[(LOCAL, unit), ("/e.yml", yaml)]);
-    let found = ["name", "log-level", "peer-cert-file", "cert-file", "enable-v2"].map(|name| config.get(name));
-    assert_eq!(found, [Some("e1"), None, Some("/a"), None, Some("false")]);
+    let values = ["name", "log-level", "peer-cert-file", "cert-file", "enable-v2"].map(|name| config.get(name));
+    assert_eq!(values, [Some("e1"), None, Some("/a"), None, Some("false")]);
     assert_eq!(config.ignored(), ["ETCD_NAME=x", "--log-level=info"]);
     let changes = [("auto-compaction-retention", "0"), ("peer-cert-file", "/c"), ("peer-key-file", "")];
     let expected = yaml.replace("24h", "'0'").replace("/a\n  key-file: /b", "/c");
-    assert_eq!(edited(&config, &changes), only("/e.yml", &expected));
+    assert_eq!(edited(&config, &changes), single_file("/e.yml", &expected));
 }
 
 #[test]
@@ -123,7 +126,7 @@ fn flags_are_edited_in_a_local_unit_and_copied_from_a_packaged_one() {
     let command = "ExecStart=/opt/etcd/etcd \\\n  --name n2 \\\n  # --log-level=debug \\\n  --client-cert-auth=false \\\n  \
                    --log-level=warn\n";
     let expected = format!("[Service]\n{command}Restart=always\n[Install]\nWantedBy=multi-user.target\n");
-    assert_eq!(edited(&member(&[(LOCAL, FLAGS)]), &changes), only(LOCAL, &expected));
+    assert_eq!(edited(&member(&[(LOCAL, FLAGS)]), &changes), single_file(LOCAL, &expected));
     let overridden = edited(&member(&[(PACKAGED, FLAGS)]), &changes);
     assert_eq!((overridden.len(), overridden[0].0.as_str()), (1, OVERRIDE));
     assert!(overridden[0].1.ends_with(&format!("[Service]\nExecStart=\n{command}")), "{overridden:?}");
@@ -136,11 +139,11 @@ fn drop_ins_apply_in_the_order_of_their_names_and_environment_files_win() {
         ("/usr/lib/systemd/system/etcd.service.d/10.conf", "[Service]\nEnvironment=\nUnsetEnvironment=ETCD_B\n");
     let config = member(&[(PACKAGED, DEBIAN), late, reset, (DEFAULTS, "ETCD_NAME=file\nETCD_B=1\nexport ETCD_C=1\n")]);
     assert_eq!(*config.settings(), BTreeMap::from([("a".to_owned(), "1".to_owned()), ("name".into(), "file".into())]));
-    assert_eq!(edited(&config, &[("a", "2")]), only(late.0, &late.1.replace("A=1", "A=2")));
+    assert_eq!(edited(&config, &[("a", "2")]), single_file(late.0, &late.1.replace("A=1", "A=2")));
 }
 
 #[test]
-fn a_value_stays_text() {
+fn values_cannot_inject_commands_or_specifiers() {
     let config = member(&[(LOCAL, "[Service]\nExecStart=/bin/sh -c \"exec /bin/etcd --name=a\"\n")]);
     for value in ["$(id)", "`id`", "a\nExecStartPre=/bin/id"] {
         assert!(config.with(&[("name", Some(value.into()))]).is_err(), "{value}");
@@ -158,8 +161,8 @@ fn private_variables_appear_in_no_action_and_survive_a_write() {
     let before = member(&[(LOCAL, &unit), (&path, text)]);
     let after = before.with(&[("name", Some("b".into())), ("a", Some("2".into()))]).expect("the changes apply");
     let portable: Vec<String> = after.files().iter().map(|file| after.portable_text(file)).collect();
-    let shown = format!("{:?} {portable:?} {:?}", after.write(&before, "tok"), after.settings());
-    assert!(!shown.contains("s3cret"), "{shown}");
+    let debug_text = format!("{:?} {portable:?} {:?}", after.write(&before, "tok"), after.settings());
+    assert!(!debug_text.contains("s3cret"), "{debug_text}");
     assert_eq!(before.private_variables(), ["DSN", "ETCDCTL_USER", "ETCD_X_PASSWORD"]);
     // Twice, as after a crash.
     for action in [after.overwrite(&before), after.overwrite(&before)].concat() {
@@ -180,13 +183,19 @@ fn private_variables_appear_in_no_action_and_survive_a_write() {
 
 #[test]
 fn a_link_is_written_at_its_target_and_only_a_unit_needs_a_reload() {
-    let mut linked = MemberConfig::of_yaml("name: a\n");
+    let mut linked = MemberConfig::from_yaml("name: a\n");
     linked.files[2].path = "/srv/etcd.yaml".into();
     let renamed = |config: &MemberConfig| config.with(&[("name", Some("b".into()))]).expect("the change applies");
-    let part = format!("{:?}", renamed(&linked).write(&linked, "tok"));
-    assert!(part.contains("srv%etcd.yaml") && !part.contains(CONF_PATH) && !part.contains("daemon-reload"), "{part}");
+    let actions = format!("{:?}", renamed(&linked).write(&linked, "tok"));
+    assert!(
+        actions.contains("srv%etcd.yaml") && !actions.contains(CONF_PATH) && !actions.contains("daemon-reload"),
+        "{actions}"
+    );
     let packaged = member(&[(PACKAGED, FLAGS)]);
-    assert_eq!(packaged.write(&packaged, "tok"), crate::steps::Part::default());
-    let back = format!("{:?}", packaged.overwrite(&renamed(&packaged)));
-    assert!(back.contains(&format!("\"rm\", \"-f\", \"{OVERRIDE}\"")) && back.contains("daemon-reload"), "{back}");
+    assert_eq!(packaged.write(&packaged, "tok"), crate::steps::ReversibleActions::default());
+    let revert = format!("{:?}", packaged.overwrite(&renamed(&packaged)));
+    assert!(
+        revert.contains(&format!("\"rm\", \"-f\", \"{OVERRIDE}\"")) && revert.contains("daemon-reload"),
+        "{revert}"
+    );
 }

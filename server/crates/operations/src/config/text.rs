@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 /// `text` with `range` replaced.
-pub(super) fn splice(text: &str, range: Range<usize>, with: &str) -> String {
-    format!("{}{with}{}", &text[..range.start], &text[range.end..])
+pub(super) fn splice(text: &str, range: Range<usize>, replacement: &str) -> String {
+    format!("{}{replacement}{}", &text[..range.start], &text[range.end..])
 }
 
 /// The line ending that `text` uses.
@@ -42,7 +42,7 @@ pub(super) fn separator(text: &str, at: usize) -> &str {
 }
 
 /// Removes a word together with the separator in front of it.
-pub(super) fn cut(text: &str, word: Range<usize>) -> String {
+pub(super) fn remove_word(text: &str, word: Range<usize>) -> String {
     splice(text, word.start - separator(text, word.start).len()..word.end, "")
 }
 

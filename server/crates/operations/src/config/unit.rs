@@ -2,7 +2,7 @@
 
 use super::{
     resolve::Context,
-    text::{assignment, cut, double_quoted, insert_line, is_comment, is_plain, lines, splice},
+    text::{assignment, double_quoted, insert_line, is_comment, is_plain, lines, remove_word, splice},
 };
 use std::{iter::repeat_n, ops::Range};
 
@@ -92,7 +92,7 @@ pub(super) fn words(text: &str, offset: usize) -> Vec<Word> {
 }
 
 /// Replaces specifiers such as `%p`, with their values for a system unit.
-pub(super) fn specifiers(text: &str, unit: &str, context: &Context) -> String {
+pub(super) fn expand_specifiers(text: &str, unit: &str, context: &Context) -> String {
     let name = unit.strip_suffix(".service").unwrap_or(unit);
     let (prefix, instance) = name.split_once('@').unwrap_or((name, ""));
     let (mut expanded, mut chars) = (String::new(), text.chars());
@@ -141,15 +141,16 @@ fn assigns(word: &Word, name: &str) -> bool {
 pub(super) fn set_variable(text: &str, name: &str, value: &str) -> String {
     let directives = environment(text);
     let words: Vec<Word> = directives.iter().flat_map(Directive::words).collect();
-    let written = |like: Option<&Word>| {
+    let format_word = |template: Option<&Word>| {
         let word = format!("{name}={}", value.replace('%', "%%"));
-        let plain = is_plain(value) && like.is_some_and(|like| !text[like.raw.clone()].contains(['"', '\'']));
+        let plain =
+            is_plain(value) && template.is_some_and(|template| !text[template.raw.clone()].contains(['"', '\'']));
         if plain { word } else { double_quoted(&word) }
     };
     if let Some(old) = words.iter().rfind(|word| assigns(word, name)) {
-        return splice(text, old.raw.clone(), &written(Some(old)));
+        return splice(text, old.raw.clone(), &format_word(Some(old)));
     }
-    let line = format!("Environment={}", written(words.last()));
+    let line = format!("Environment={}", format_word(words.last()));
     match directives.last() {
         Some(last) => insert_line(text, last.lines.end, &line),
         None => append(text, &line),
@@ -163,7 +164,7 @@ pub(super) fn unset_variable(text: &str, name: &str) -> String {
         let (removed, kept): (Vec<Word>, Vec<Word>) = directive.words().into_iter().partition(|w| assigns(w, name));
         text = match !removed.is_empty() && kept.is_empty() {
             true => splice(&text, directive.lines, ""),
-            false => removed.into_iter().rev().fold(text, |text, word| cut(&text, word.raw)),
+            false => removed.into_iter().rev().fold(text, |text, word| remove_word(&text, word.raw)),
         };
     }
     text
@@ -190,14 +191,14 @@ mod tests {
         let directives = service_directives(text);
         assert_eq!(directives.len(), 1);
         let words = directives[0].words();
-        let found: Vec<(&str, &str)> = words.iter().map(|w| (w.text.as_str(), &text[w.raw.clone()])).collect();
-        assert_eq!(found, [("a", "a"), ("--b=c d", "--b=\"c d\""), ("e\"", "'e\\\"'")]);
+        let parsed: Vec<(&str, &str)> = words.iter().map(|w| (w.text.as_str(), &text[w.raw.clone()])).collect();
+        assert_eq!(parsed, [("a", "a"), ("--b=c d", "--b=\"c d\""), ("e\"", "'e\\\"'")]);
     }
 
     #[test]
     fn specifiers_are_expanded() {
         let context = Context { hostname: "db1.example.net".into(), ..Context::default() };
-        let expanded = specifiers("%p %i %n %H %l %S/x 100%% %", "etcd@main.service", &context);
+        let expanded = expand_specifiers("%p %i %n %H %l %S/x 100%% %", "etcd@main.service", &context);
         assert_eq!(expanded, "etcd main etcd@main.service db1.example.net db1 /var/lib/x 100% %");
     }
 

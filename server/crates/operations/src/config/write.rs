@@ -3,12 +3,12 @@
 use super::{ConfigFile, FileRole, MemberConfig, text};
 use crate::{
     effect::{Action, Condition, Effect, Run},
-    steps::{Part, files, service, undo_dir},
+    steps::{ReversibleActions, files, service, undo_dir},
 };
 
 /// Replaces the file `$1` with `$1.quorate-edit`. Each line that ends in `<hidden>` is taken from the old file: the next line there
 /// that starts with the same text.
-const MERGE: &str = r#"set -eu
+const MERGE_SCRIPT: &str = r#"set -eu
 trap 'rm -f -- "$1.quorate-new" "$1.quorate-edit"' EXIT
 cp --archive -- "$1" "$1.quorate-new"
 OLD=$1 awk '!sub(/<hidden>$/, "") { print; next }
@@ -19,40 +19,40 @@ mv -T -- "$1.quorate-new" "$1""#;
 
 /// The marker that an operation leaves instead of a copy when it creates `path`.
 pub(super) fn absent_marker(path: &str, token: &str) -> String {
-    format!("{}.absent", files::kept_path(path, token))
+    format!("{}.absent", files::backup_path(path, token))
 }
 
 impl MemberConfig {
     /// Changes the host from `before` to this configuration, and keeps copies for the rollback. Empty if nothing differs.
-    pub fn write(&self, before: &Self, token: &str) -> Part {
+    pub fn write(&self, before: &Self, token: &str) -> ReversibleActions {
         self.changes_from(before, |file| match before.file(&file.path) {
-            Some(_) => files::keep(&file.path, token),
-            None => created(file, token),
+            Some(_) => files::back_up(&file.path, token),
+            None => record_creation(file, token),
         })
     }
 
     /// A later write in the same operation. It keeps no copy, so it may change only files that [`Self::write`] has changed.
     pub fn overwrite(&self, previous: &Self) -> Vec<Action> {
-        self.changes_from(previous, |_| Part::default()).actions
+        self.changes_from(previous, |_| ReversibleActions::default()).actions
     }
 
-    fn changes_from(&self, before: &Self, keep: impl Fn(&ConfigFile) -> Part) -> Part {
-        let (mut part, mut reload) = (Part::default(), false);
+    fn changes_from(&self, before: &Self, back_up: impl Fn(&ConfigFile) -> ReversibleActions) -> ReversibleActions {
+        let (mut actions, mut reload) = (ReversibleActions::default(), false);
         for file in &self.files {
             let old = before.file(&file.path);
             if old.is_none_or(|old| (&old.text, &old.ownership) != (&file.text, &file.ownership)) {
-                part = part.then(keep(file)).then(self.put(file, old.map(|old| before.public_text(old))));
+                actions = actions.then(back_up(file)).then(self.put(file, old.map(|old| before.public_text(old))));
                 reload |= file.is_unit();
             }
         }
         for old in before.files.iter().filter(|old| self.file(&old.path).is_none()) {
-            part = part.then(keep(old)).then(Part::run(Run::new(["rm", "-f", &old.path])));
+            actions = actions.then(back_up(old)).then(ReversibleActions::run(Run::new(["rm", "-f", &old.path])));
             reload |= old.is_unit();
         }
-        if reload { service::reload_around(part) } else { part }
+        if reload { service::with_daemon_reload(actions) } else { actions }
     }
 
-    fn put(&self, file: &ConfigFile, before: Option<String>) -> Part {
+    fn put(&self, file: &ConfigFile, before: Option<String>) -> ReversibleActions {
         let put = |path: &str, content: String| {
             let files::Ownership { owner, group, mode } = file.ownership.clone();
             Action::from(Effect::PutFile { path: path.into(), owner, group, mode, content, before: before.clone() })
@@ -64,10 +64,10 @@ impl MemberConfig {
         } else if public == file.text {
             (vec![put(&file.path, public)], Vec::new())
         } else {
-            let merge = Run::new(["/bin/sh", "-c", MERGE, "sh", &file.path]);
+            let merge = Run::new(["/bin/sh", "-c", MERGE_SCRIPT, "sh", &file.path]);
             (vec![put(&staged, public), merge.into()], vec![Run::new(["rm", "-f", &staged]).into()])
         };
-        Part { actions, undo }
+        ReversibleActions { actions, undo }
     }
 
     /// The same configuration with another owner and mode for the main file.
@@ -80,7 +80,7 @@ impl MemberConfig {
 }
 
 /// Records that `file` did not exist. The rollback removes it.
-fn created(file: &ConfigFile, token: &str) -> Part {
+fn record_creation(file: &ConfigFile, token: &str) -> ReversibleActions {
     let actions = vec![
         Run::new(["install", "-d", "-m", "0700", &undo_dir(token)]).into(),
         Run::new(["touch", &absent_marker(&file.path, token)]).into(),
@@ -91,5 +91,5 @@ fn created(file: &ConfigFile, token: &str) -> Part {
         let remove = Run::new(["rmdir", "--ignore-fail-on-non-empty", directory]);
         undo.push(Action::from(remove).unless(Condition::absent(directory)));
     }
-    Part { actions, undo }
+    ReversibleActions { actions, undo }
 }

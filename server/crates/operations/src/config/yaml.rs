@@ -20,11 +20,12 @@ const TLS: [(&str, &str, &str); 10] = [
     ("skip-client-san-verification", "skip-client-san-verification", "peer-skip-client-san-verification"),
 ];
 /// The only top-level key that differs from its flag: key, flag.
-const CATCH_UP: (&str, &str) = ("experimental-snapshot-catch-up-entries", "experimental-snapshot-catchup-entries");
+const CATCH_UP_ENTRIES: (&str, &str) =
+    ("experimental-snapshot-catch-up-entries", "experimental-snapshot-catchup-entries");
 /// Strings whose values can look like a number or a boolean.
-const STRINGS: [&str; 4] = ["name", "initial-cluster-token", "auto-compaction-retention", "proxy"];
+const STRING_SETTINGS: [&str; 4] = ["name", "initial-cluster-token", "auto-compaction-retention", "proxy"];
 /// Comma-separated as flags, sequences in YAML.
-const LISTS: [&str; 4] = ["log-outputs", "cipher-suites", "allowed-cn", "allowed-hostname"];
+const LIST_SETTINGS: [&str; 4] = ["log-outputs", "cipher-suites", "allowed-cn", "allowed-hostname"];
 
 /// The section and key of a nested setting.
 fn nested(name: &str) -> Option<(&'static str, &'static str)> {
@@ -41,15 +42,15 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     // etcd ignores a TLS setting outside its section.
     let flat = top.iter().filter(|(key, _)| ![CLIENT, PEER].contains(&key.as_str()) && nested(key).is_none());
     let mut settings: BTreeMap<String, String> = flat.map(|(key, value)| (key.clone(), flatten(value))).collect();
-    if let Some(value) = settings.remove(CATCH_UP.0) {
-        settings.insert(CATCH_UP.1.into(), value);
+    if let Some(value) = settings.remove(CATCH_UP_ENTRIES.0) {
+        settings.insert(CATCH_UP_ENTRIES.1.into(), value);
     }
     for (key, client, peer) in TLS {
         for (section, name) in [(CLIENT, client), (PEER, peer)] {
             settings.extend(top.get(section).and_then(|keys| keys.get(key)).map(|value| (name.into(), flatten(value))));
         }
     }
-    for (_, value) in settings.iter_mut().filter(|(name, _)| !STRINGS.contains(&name.as_str())) {
+    for (_, value) in settings.iter_mut().filter(|(name, _)| !STRING_SETTINGS.contains(&name.as_str())) {
         if let Some(boolean) = boolean(value) {
             *value = boolean.to_string();
         }
@@ -118,8 +119,8 @@ fn without_comment(value: &str) -> &str {
 
 /// Sets or removes a setting.
 pub(super) fn edit(text: &str, name: &str, value: Option<&str>) -> String {
-    if name == CATCH_UP.1 {
-        return edit(&edit_in(text, 0..text.len(), "", name, None), CATCH_UP.0, value);
+    if name == CATCH_UP_ENTRIES.1 {
+        return edit(&edit_in(text, 0..text.len(), "", name, None), CATCH_UP_ENTRIES.0, value);
     }
     let Some((section, key)) = nested(name) else { return edit_in(text, 0..text.len(), "", name, value) };
     let Some(entry) = entries(text, 0..text.len()).into_iter().rfind(|entry| entry.key == section) else {
@@ -135,7 +136,7 @@ pub(super) fn edit(text: &str, name: &str, value: Option<&str>) -> String {
     let mut settings = parse(text).unwrap_or_default();
     settings.insert(name.into(), value.unwrap_or_default().into());
     for (name, value) in settings.iter().rev().filter(|(_, value)| !value.is_empty()) {
-        if let Some((_, key)) = nested(name).filter(|(of, _)| *of == section) {
+        if let Some((_, key)) = nested(name).filter(|(key_section, _)| *key_section == section) {
             block = edit_in(&block, at..at, "  ", key, Some(value));
         }
     }
@@ -163,13 +164,13 @@ fn edit_in(text: &str, mapping: Range<usize>, indent: &str, key: &str, value: Op
 /// The value in the type that etcd expects. A string keeps the quoting style of `old`.
 fn scalar(key: &str, value: &str, old: &str) -> String {
     let single_quoted = |text: &str| format!("'{}'", text.replace('\'', "''"));
-    if LISTS.contains(&key) {
+    if LIST_SETTINGS.contains(&key) {
         return format!("[{}]", value.split(',').map(single_quoted).collect::<Vec<_>>().join(", "));
     }
-    let read = yaml_serde::from_str::<Value>(value).ok();
-    let typed = matches!(read, Some(Value::Bool(_) | Value::Number(_))) && !STRINGS.contains(&key);
+    let parsed = yaml_serde::from_str::<Value>(value).ok();
+    let typed = matches!(parsed, Some(Value::Bool(_) | Value::Number(_))) && !STRING_SETTINGS.contains(&key);
     let ambiguous = boolean(value).is_some() || value.chars().all(|c| c.is_ascii_digit() || "_:.".contains(c));
-    let plain = is_plain(value) && !ambiguous && matches!(read, Some(Value::String(_)));
+    let plain = is_plain(value) && !ambiguous && matches!(parsed, Some(Value::String(_)));
     match old.chars().next() {
         _ if typed => value.to_owned(),
         Some('"') => double_quoted(value),
@@ -183,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_keeps_its_style_and_comment_and_has_the_type_that_etcd_expects() {
+    fn yaml_edit_keeps_style_and_comments_and_uses_etcd_types() {
         for (before, name, value, after) in [
             ("name: a # mine\r\nx: 1", "name", "b", "name: b # mine\r\nx: 1"),
             ("name: \"a #1\"\n", "name", "b", "name: \"b\"\n"),
@@ -193,7 +194,7 @@ mod tests {
             ("x: 1", "snapshot-count", "5", "x: 1\nsnapshot-count: 5\n"),
             ("", "auto-compaction-retention", "0", "auto-compaction-retention: '0'\n"),
             ("initial-cluster: >\n  a=x,\n  b=y\n\nx: 1\n", "initial-cluster", "c=z", "initial-cluster: c=z\n\nx: 1\n"),
-            ("", CATCH_UP.1, "9", "experimental-snapshot-catch-up-entries: 9\n"),
+            ("", CATCH_UP_ENTRIES.1, "9", "experimental-snapshot-catch-up-entries: 9\n"),
             ("log-outputs:\n- a\n", "log-outputs", "b,c", "log-outputs: ['b', 'c']\n"),
         ] {
             assert_eq!(edit(before, name, Some(value)), after);

@@ -1,7 +1,7 @@
 //! Matches members to registered hosts. The URLs that a running etcd advertises count first; then the host's own names and
 //! addresses, and what the member's names resolve to.
 
-use super::{Process, ask, installed, processes};
+use super::{EtcdServer, command_output, installed_servers, processes};
 use crate::{
     context::Planner,
     membership::{addresses_of, has_address, host_of},
@@ -19,16 +19,16 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
 
 /// How many unused hosts are searched for a member that no address leads to, and how long each may take.
-const SEARCHED: usize = 128;
+const MAX_SEARCHED_HOSTS: usize = 128;
 const SEARCH_DEADLINE: Duration = Duration::from_secs(8);
-const EXPECTED_DEADLINE: Duration = Duration::from_secs(60);
-const AT_ONCE: usize = 32;
+const MATCHED_HOST_DEADLINE: Duration = Duration::from_secs(60);
+const CONCURRENCY: usize = 32;
 
 /// Where a member is.
-pub(crate) struct Location {
+pub(crate) struct MemberLocation {
     pub host: HostSummary,
     /// Its etcd there; none if the host has no such etcd.
-    pub process: Result<Option<Process>, String>,
+    pub process: Result<Option<EtcdServer>, String>,
 }
 
 /// Inspects each host at most once.
@@ -37,7 +37,7 @@ pub(crate) struct Locator<'p> {
     hosts: &'p [HostSummary],
     /// The host that the user named. Loopback URLs can identify a member only there.
     chosen: Option<HostId>,
-    running: BTreeMap<HostId, Result<Vec<Process>, String>>,
+    running: BTreeMap<HostId, Result<Vec<EtcdServer>, String>>,
 }
 
 impl<'p> Locator<'p> {
@@ -46,33 +46,35 @@ impl<'p> Locator<'p> {
     }
 
     /// The etcd servers that run on `host`.
-    pub async fn running_on(&mut self, host: &HostSummary) -> Result<Vec<Process>, String> {
-        self.inspect(vec![host.clone()], EXPECTED_DEADLINE).await;
+    pub async fn running_on(&mut self, host: &HostSummary) -> Result<Vec<EtcdServer>, String> {
+        self.inspect(vec![host.clone()], MATCHED_HOST_DEADLINE).await;
         self.running.get(&host.id).cloned().unwrap_or_else(|| Ok(Vec::new()))
     }
 
     /// The location of each member, which is given by its peer and client URLs.
-    pub async fn locate(&mut self, members: &[Vec<String>]) -> Vec<Option<Location>> {
+    pub async fn locate(&mut self, members: &[Vec<String>]) -> Vec<Option<MemberLocation>> {
         let addresses = addresses_of(&members.concat());
         let mut expected = self.hosts.to_vec();
         expected.retain(|host| self.chosen.as_ref() == Some(&host.id) || has_address(host, &addresses));
-        self.inspect(expected, EXPECTED_DEADLINE).await;
-        if members.iter().any(|urls| self.advertising(urls).is_none() && !addresses_of(urls).is_empty()) {
+        self.inspect(expected, MATCHED_HOST_DEADLINE).await;
+        if members.iter().any(|urls| self.advertising_host(urls).is_none() && !addresses_of(urls).is_empty()) {
             let mut unused = self.hosts.to_vec();
             unused.retain(|host| host.cluster.is_none() && matches!(host.trust, Trust::Trusted { .. }));
-            unused.truncate(SEARCHED);
+            unused.truncate(MAX_SEARCHED_HOSTS);
             self.inspect(unused, SEARCH_DEADLINE).await;
         }
-        let peer = members.iter().find_map(|urls| self.advertising(urls));
+        let peer = members.iter().find_map(|urls| self.advertising_host(urls));
         let mut locations = Vec::new();
         for urls in members {
-            let mut host = self.advertising(urls).or_else(|| host_of(self.hosts, urls));
+            let mut host = self.advertising_host(urls).or_else(|| host_of(self.hosts, urls));
             if host.is_none() {
                 let resolved = resolve(self.planner, peer, urls).await;
                 host = self.hosts.iter().find(|host| has_address(host, &resolved));
             }
             locations.push(match host {
-                Some(host) => Some(Location { host: host.clone(), process: self.on_host(host, urls, true).await }),
+                Some(host) => {
+                    Some(MemberLocation { host: host.clone(), process: self.find_on_host(host, urls, true).await })
+                }
                 None => None,
             });
         }
@@ -85,29 +87,29 @@ impl<'p> Locator<'p> {
         for host in hosts {
             inspections.push(inspect(self.planner, host, deadline));
         }
-        let found: Vec<_> = stream::iter(inspections).buffer_unordered(AT_ONCE).collect().await;
-        self.running.extend(found);
+        let results: Vec<_> = stream::iter(inspections).buffer_unordered(CONCURRENCY).collect().await;
+        self.running.extend(results);
     }
 
     /// The host whose running etcd advertises one of `urls`. Among several, only the chosen host counts.
-    fn advertising(&self, urls: &[String]) -> Option<&'p HostSummary> {
+    fn advertising_host(&self, urls: &[String]) -> Option<&'p HostSummary> {
         let runs = |host: &&HostSummary| {
             let mut processes = self.running.get(&host.id).into_iter().flatten().flatten();
             processes.any(|process| advertises(process, urls, self.chosen.as_ref() == Some(&host.id)))
         };
         match self.hosts.iter().filter(runs).collect::<Vec<_>>().as_slice() {
-            [one] => Some(*one),
+            [only] => Some(*only),
             several => several.iter().copied().find(|host| self.chosen.as_ref() == Some(&host.id)),
         }
     }
 
     /// The member's etcd on `host`, running or stopped. If the member's address leads to the host, the port identifies it too.
-    async fn on_host(
+    async fn find_on_host(
         &mut self,
         host: &HostSummary,
         urls: &[String],
         addressed: bool,
-    ) -> Result<Option<Process>, String> {
+    ) -> Result<Option<EtcdServer>, String> {
         let ports: Vec<u16> = urls.iter().filter_map(|url| Some(split_url(url).ok()?.1)).collect();
         let running = self.running_on(host).await?;
         let by_port = || running.iter().find(|p| addressed && ports.iter().any(|port| p.ports.contains(port)));
@@ -115,43 +117,48 @@ impl<'p> Locator<'p> {
             return Ok(Some(process.clone()));
         }
         let connection = self.planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
-        Ok(installed(&connection).await?.into_iter().find(|process| advertises(process, urls, true)))
+        Ok(installed_servers(&connection).await?.into_iter().find(|process| advertises(process, urls, true)))
     }
 }
 
-async fn inspect(planner: &Planner, host: HostSummary, deadline: Duration) -> (HostId, Result<Vec<Process>, String>) {
-    let found = timeout(deadline, async {
+async fn inspect(
+    planner: &Planner,
+    host: HostSummary,
+    deadline: Duration,
+) -> (HostId, Result<Vec<EtcdServer>, String>) {
+    let result = timeout(deadline, async {
         let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
         processes(&connection).await
     });
-    let found = found.await.unwrap_or_else(|_| Err(format!("{} did not respond in time", host.name)));
-    (host.id, found)
+    let result = result.await.unwrap_or_else(|_| Err(format!("{} did not respond in time", host.name)));
+    (host.id, result)
 }
 
 /// Whether `process` advertises one of a member's URLs. Any member can advertise a loopback or wildcard URL, so these count only if
 /// `local` is set and the member has no others.
-fn advertises(process: &Process, urls: &[String], local: bool) -> bool {
+fn advertises(process: &EtcdServer, urls: &[String], local: bool) -> bool {
     let local = local && urls.iter().all(|url| is_local_url(url));
-    let mut own = process.peer_urls.iter().chain(&process.client_urls);
-    own.any(|url| urls.contains(url) && (local || !is_local_url(url)))
+    let mut advertised = process.peer_urls.iter().chain(&process.client_urls);
+    advertised.any(|url| urls.contains(url) && (local || !is_local_url(url)))
 }
 
 /// The addresses of the names in `urls`, on the host `peer` or else on the console.
 async fn resolve(planner: &Planner, peer: Option<&HostSummary>, urls: &[String]) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut addresses = Vec::new();
     for name in addresses_of(urls) {
         if let Some(peer) = peer
             && let Ok(connection) = planner.connect(&peer.id, &peer.name).await
         {
-            let text = ask(&connection, Command::new(["getent", "ahosts", "--", &name])).await.unwrap_or_default();
-            found.extend(text.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned));
+            let text =
+                command_output(&connection, Command::new(["getent", "ahosts", "--", &name])).await.unwrap_or_default();
+            addresses.extend(text.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned));
         }
-        if found.is_empty() {
-            found = route::lookup(&name).await;
+        if addresses.is_empty() {
+            addresses = route::lookup(&name).await;
         }
     }
-    found.retain(|address| !is_loopback(address));
-    found
+    addresses.retain(|address| !is_loopback(address));
+    addresses
 }
 
 impl Planner {
@@ -161,8 +168,8 @@ impl Planner {
     /// The host cannot be inspected, or has no such member.
     pub async fn discover_member(&self, host: &HostSummary, urls: &[String]) -> Result<(Layout, String), String> {
         let addressed = has_address(host, &addresses_of(urls));
-        let found = Locator::new(self, &[], None).on_host(host, urls, addressed).await?;
-        let process = found.ok_or_else(|| {
+        let matched = Locator::new(self, &[], None).find_on_host(host, urls, addressed).await?;
+        let process = matched.ok_or_else(|| {
             format!("No etcd process or unit on {} advertises {}. Choose another host", host.name, urls.join(" or "))
         })?;
         Ok((process.layout, process.data_dir))
@@ -177,12 +184,16 @@ mod tests {
     fn a_wildcard_url_does_not_identify_a_member() {
         let urls = |peer: &str| vec![format!("http://{peer}:2380"), "http://0.0.0.0:2379".to_owned()];
         let process = |peer: &str| {
-            let own = urls(peer);
-            Process { peer_urls: own[..1].to_vec(), client_urls: own[1..].to_vec(), ..Process::default() }
+            let member_urls = urls(peer);
+            EtcdServer {
+                peer_urls: member_urls[..1].to_vec(),
+                client_urls: member_urls[1..].to_vec(),
+                ..EtcdServer::default()
+            }
         };
         assert!(advertises(&process("db1"), &urls("db1"), false));
         assert!(!advertises(&process("db1"), &urls("db2"), true));
-        let alone = |chosen| advertises(&process("localhost"), &urls("localhost"), chosen);
-        assert_eq!((alone(true), alone(false)), (true, false));
+        let matches_loopback = |chosen| advertises(&process("localhost"), &urls("localhost"), chosen);
+        assert_eq!((matches_loopback(true), matches_loopback(false)), (true, false));
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Prints NUL-terminated `key=value` records for each etcd process that listens on a TCP port, unlike `etcd --version`.
 /// Other variables than etcd's stay on the host.
-pub(super) const LIST: &str = r#"say() { printf '%s=%s\000' "$1" "$2"; }
+pub(super) const LIST_PROCESSES_SCRIPT: &str = r#"say() { printf '%s=%s\000' "$1" "$2"; }
 for p in /proc/[0-9]*; do
   { read -r name <"$p/comm"; } 2>/dev/null && [ "$name" = etcd ] || continue
   listeners=$(cat "$p/net/tcp" "$p/net/tcp6" 2>/dev/null | awk '$4 == "0A" { print "socket:[" $10 "]" }')
@@ -23,7 +23,7 @@ done"#;
 
 /// A process named etcd.
 #[derive(Default)]
-pub(super) struct Running {
+pub(super) struct ProcessInfo {
     pub pid: String,
     pub directory: String,
     parent: String,
@@ -33,15 +33,15 @@ pub(super) struct Running {
     variables: BTreeMap<String, String>,
 }
 
-impl Running {
+impl ProcessInfo {
     /// Reads the output of [`LIST`].
     pub fn parse(text: &str) -> Vec<Self> {
-        let mut all: Vec<Self> = Vec::new();
+        let mut processes: Vec<Self> = Vec::new();
         for (key, value) in text.split('\0').filter_map(|record| record.split_once('=')) {
             if key == "pid" {
-                all.push(Self::default());
+                processes.push(Self::default());
             }
-            let (Some(process), value) = (all.last_mut(), value.to_owned()) else { continue };
+            let (Some(process), value) = (processes.last_mut(), value.to_owned()) else { continue };
             match key {
                 "pid" => process.pid = value,
                 "parent" => process.parent = value,
@@ -53,8 +53,8 @@ impl Running {
             }
         }
         // Zombies have no directory, and `etcd gateway` and `etcd grpc-proxy` are not servers.
-        all.retain(|p| !p.directory.is_empty() && p.arguments.first().is_none_or(|word| word.starts_with('-')));
-        all
+        processes.retain(|p| !p.directory.is_empty() && p.arguments.first().is_none_or(|word| word.starts_with('-')));
+        processes
     }
 
     /// The effective settings, given the text of [`Self::config_file`].
@@ -96,12 +96,12 @@ fn absolute(directory: &str, path: &str) -> String {
 pub(super) fn layout_of(config: &MemberConfig) -> Layout {
     let yaml = config.files().iter().find(|file| matches!(file.role, FileRole::Yaml));
     let conf = yaml.map(|file| file.loaded_as.clone()).unwrap_or_default();
-    Layout { unit: config.unit.clone(), conf, not_here: String::new() }
+    Layout { unit: config.unit.clone(), conf, unmanaged_reason: String::new() }
 }
 
 /// An etcd server on a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Process {
+pub(crate) struct EtcdServer {
     /// The TCP ports that it listens on.
     pub ports: BTreeSet<u16>,
     pub layout: Layout,
@@ -118,16 +118,16 @@ pub(crate) struct Process {
     pub quota: u64,
 }
 
-impl Process {
+impl EtcdServer {
     /// The server that has these settings and this working directory, with etcd's defaults for the rest.
-    pub(super) fn of(settings: &BTreeMap<String, String>, directory: &str) -> Self {
+    pub(super) fn from_settings(settings: &BTreeMap<String, String>, directory: &str) -> Self {
         let get = |name: &str| settings.get(name).map(String::as_str).filter(|value| !value.is_empty());
         let urls = |name: &str, port: u16| match get(name) {
             Some(urls) => urls.split(',').map(|url| url.trim().to_owned()).collect::<Vec<_>>(),
             None => vec![format!("http://localhost:{port}")],
         };
-        let listens = [urls("listen-client-urls", 2379), urls("listen-peer-urls", 2380)].concat();
-        let tcp = listens.iter().filter(|url| url.starts_with("http"));
+        let listen_urls = [urls("listen-client-urls", 2379), urls("listen-peer-urls", 2380)].concat();
+        let tcp = listen_urls.iter().filter(|url| url.starts_with("http"));
         let default_data_dir = format!("{}.etcd", get("name").unwrap_or("default"));
         Self {
             ports: tcp.filter_map(|url| Some(split_url(url).ok()?.1)).collect(),
@@ -145,17 +145,17 @@ impl Process {
 mod tests {
     use super::*;
 
-    fn running(cgroup: &str, more: &[&str]) -> Vec<Running> {
+    fn running(cgroup: &str, records: &[&str]) -> Vec<ProcessInfo> {
         let cgroup = format!("cgroup=0::{cgroup}");
         let fixed = ["pid=7", "parent=6", "parent_program=/usr/bin/bash", "directory=/srv", &cgroup];
-        Running::parse(&[fixed.as_slice(), more].concat().join("\0"))
+        ProcessInfo::parse(&[fixed.as_slice(), records].concat().join("\0"))
     }
 
     #[test]
     fn flags_variables_and_defaults_describe_a_server() {
-        let words = ["argument=--name", "argument=n1", "ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2479"];
-        let etcd = running("/system.slice/kv.service", &words).remove(0);
-        let process = Process::of(&etcd.settings(None), &etcd.directory);
+        let records = ["argument=--name", "argument=n1", "ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2479"];
+        let etcd = running("/system.slice/kv.service", &records).remove(0);
+        let process = EtcdServer::from_settings(&etcd.settings(None), &etcd.directory);
         assert_eq!((process.data_dir.as_str(), process.ports), ("/srv/n1.etcd", BTreeSet::from([2380, 2479])));
         assert_eq!(etcd.unit().as_deref(), Ok("kv.service"));
         assert_eq!(["7", "6", "1"].map(|main| etcd.is_started_by(main)), [true, true, false]);
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_have_no_unit_and_a_proxy_is_no_server() {
+    fn containers_have_no_unit_and_proxies_are_ignored() {
         let unit = |cgroup| running(cgroup, &[])[0].unit();
         assert_eq!(unit("/system.slice/docker-0123.scope"), Err("its etcd runs in a container"));
         assert_eq!(unit("/kubepods.slice/cri-containerd-1.scope"), Err("its etcd runs in a Kubernetes pod"));

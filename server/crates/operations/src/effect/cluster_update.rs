@@ -4,8 +4,8 @@ use super::{Action, Effect};
 use quorate_domain::{
     SecretId,
     cluster::{ClusterMemberRecord, Scheme},
+    json_u64::JsonU64,
     version::Version,
-    wide::Wide,
 };
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +17,7 @@ pub struct ClusterUpdate {
     pub members: Option<Vec<ClusterMemberRecord>>,
     /// The backend quota in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub quota: Option<Wide>,
+    pub quota: Option<JsonU64>,
     /// `initial-cluster-token`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
@@ -39,7 +39,7 @@ impl ClusterUpdate {
     }
 
     /// Replaces the quota.
-    pub fn quota(quota: Wide) -> Action {
+    pub fn quota(quota: JsonU64) -> Action {
         Effect::UpdateCluster(Self { quota: Some(quota), ..Self::default() }).into()
     }
 
@@ -75,10 +75,10 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_effects_of_release_0_1_0_are_read() {
+    fn deserializes_effects_from_release_0_1_0() {
         for (stored, action) in [
             (json!({"record_members": {"members": []}}), ClusterUpdate::members(Vec::new())),
-            (json!({"record_quota": {"quota": "7"}}), ClusterUpdate::quota(Wide(7))),
+            (json!({"record_quota": {"quota": "7"}}), ClusterUpdate::quota(JsonU64(7))),
             (json!({"record_token": {"token": "t"}}), ClusterUpdate::token("t")),
         ] {
             assert_eq!(serde_json::from_value::<Effect>(stored).expect("an effect"), action.effect);

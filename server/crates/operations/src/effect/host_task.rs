@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// A removed member's part on its host: etcd stopped and disabled, its data set aside.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HostPart {
+pub struct HostCleanup {
     /// The host.
     pub host: HostId,
     /// Its name when the plan was made.
@@ -28,7 +28,7 @@ pub struct HostPart {
     pub token: String,
 }
 
-impl From<&HostTask> for HostPart {
+impl From<&HostTask> for HostCleanup {
     fn from(task: &HostTask) -> Self {
         let HostTask {
             host, host_name, cluster_name, member, peer_url, data_dir, layout, cluster_token, token, ..

@@ -3,44 +3,47 @@
 
 use quorate_domain::{
     KeyFileId, OperationId,
+    json_u64::JsonU64,
     keys::{ImportMode, Key},
-    wide::Wide,
 };
 use serde::{Deserialize, Serialize};
 
 /// A file of keys as a plan names it: what an operation keeps has its name from the operation, which has none before it starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum FileOf {
+pub enum KeyFileRef {
     /// One that was there before.
-    Kept(KeyFileId),
+    #[serde(rename = "kept")]
+    Stored(KeyFileId),
     /// What the operation took from where it copies.
-    Taken,
+    #[serde(rename = "taken")]
+    Copied,
     /// What was there before the operation changed it.
-    Before,
+    #[serde(rename = "before")]
+    Backup,
 }
 
-impl FileOf {
+impl KeyFileRef {
     /// Its id in an operation.
     ///
     /// # Errors
     /// The operation's id is none of this console's; in words.
     pub fn id(&self, operation: &OperationId) -> Result<KeyFileId, String> {
-        let part = operation.as_str().strip_prefix(OperationId::PREFIX).unwrap_or_default();
+        let suffix = operation.as_str().strip_prefix(OperationId::PREFIX).unwrap_or_default();
         let name = match self {
-            Self::Kept(id) => return Ok(id.clone()),
-            Self::Taken => format!("{}{part}-taken", KeyFileId::PREFIX),
-            Self::Before => format!("{}{part}", KeyFileId::PREFIX),
+            Self::Stored(id) => return Ok(id.clone()),
+            Self::Copied => format!("{}{suffix}-taken", KeyFileId::PREFIX),
+            Self::Backup => format!("{}{suffix}", KeyFileId::PREFIX),
         };
         name.parse().map_err(|_| format!("cannot derive a file name from operation {operation}"))
     }
 
     /// As a person reads it.
-    pub fn words(&self) -> String {
+    pub fn label(&self) -> String {
         match self {
-            Self::Kept(id) => format!("file {id}"),
-            Self::Taken => "the copied keys".into(),
-            Self::Before => "the saved keys".into(),
+            Self::Stored(id) => format!("file {id}"),
+            Self::Copied => "the copied keys".into(),
+            Self::Backup => "the saved keys".into(),
         }
     }
 }
@@ -50,40 +53,45 @@ impl FileOf {
 #[serde(rename_all = "snake_case")]
 pub enum KeysCall {
     /// Keys as they were at a revision go into a file.
-    Take {
+    #[serde(rename = "take")]
+    Export {
         /// Those that start so.
         prefix: Key,
         /// What they start with in the file, and then without lease and revisions; as they are, if none.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         renamed: Option<Key>,
         /// The revision.
-        revision: Wide,
+        revision: JsonU64,
         /// Which file.
-        into: FileOf,
+        into: KeyFileRef,
         /// What it is kept for: `before delete_keys`.
-        why: String,
+        #[serde(rename = "why")]
+        purpose: String,
     },
     /// What there is under the keys of a file goes into the file of before.
-    Keep {
+    #[serde(rename = "keep")]
+    BackUp {
         /// The file.
-        file: FileOf,
+        file: KeyFileRef,
         /// What it is kept for.
-        why: String,
+        #[serde(rename = "why")]
+        purpose: String,
     },
     /// The keys of a file are written.
     Put {
         /// The file.
-        file: FileOf,
+        file: KeyFileRef,
         /// What becomes of those that are there.
         mode: ImportMode,
         /// Those that changed after it stay.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        revision: Option<Wide>,
+        revision: Option<JsonU64>,
     },
     /// The undo of `Put`: keys that are as it left them become what they were before, or go.
-    PutBack {
+    #[serde(rename = "put_back")]
+    UndoPut {
         /// The file that was written.
-        file: FileOf,
+        file: KeyFileRef,
     },
     /// The keys of the file of before go, if they are as they were then.
     Delete {
@@ -96,19 +104,21 @@ pub enum KeysCall {
 
 impl KeysCall {
     /// What it does, in words.
-    pub fn words(&self) -> String {
+    pub fn summary(&self) -> String {
         match self {
-            Self::Take { prefix, renamed, revision, .. } => {
-                let named =
+            Self::Export { prefix, renamed, revision, .. } => {
+                let rename_note =
                     renamed.as_ref().map_or_else(String::new, |to| format!(", with the prefix changed to {to},"));
-                let what = below(prefix);
-                format!("get {what} at revision {revision}{named} and save them to an encrypted file on the console")
+                let keys = describe_prefix(prefix);
+                format!(
+                    "get {keys} at revision {revision}{rename_note} and save them to an encrypted file on the console"
+                )
             }
-            Self::Keep { file, .. } => {
-                format!("get the current values for {} and save them to an encrypted file on the console", file.words())
+            Self::BackUp { file, .. } => {
+                format!("get the current values for {} and save them to an encrypted file on the console", file.label())
             }
             Self::Put { file, mode, revision } => {
-                let there = match mode {
+                let existing_keys = match mode {
                     ImportMode::Skip => "skip existing keys".to_owned(),
                     ImportMode::Overwrite => match revision {
                         Some(revision) => {
@@ -122,13 +132,13 @@ impl KeysCall {
                             .to_owned()
                     }
                 };
-                format!("put {}; {there}", file.words())
+                format!("put {}; {existing_keys}", file.label())
             }
-            Self::PutBack { file } => {
-                format!("restore the previous values for {}, except keys that changed after the put", file.words())
+            Self::UndoPut { file } => {
+                format!("restore the previous values for {}, except keys that changed after the put", file.label())
             }
             Self::Delete { prefix } => {
-                format!("del {}, except keys that changed after they were saved", below(prefix))
+                format!("del {}, except keys that changed after they were saved", describe_prefix(prefix))
             }
             Self::Restore => {
                 "put the saved keys that are missing, with their leases; skip keys whose lease has expired".into()
@@ -138,7 +148,7 @@ impl KeysCall {
 }
 
 /// Keys with a prefix, in words.
-pub(crate) fn below(prefix: &Key) -> String {
+pub(crate) fn describe_prefix(prefix: &Key) -> String {
     if prefix.is_empty() { "all keys".into() } else { format!("the keys with prefix {prefix}") }
 }
 
@@ -147,12 +157,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_operation_names_its_files_and_names_them_again() {
+    fn key_file_ids_are_distinct_and_deterministic() {
         let operation = OperationId::from_random([7; 10]);
-        let (before, taken) = (FileOf::Before.id(&operation), FileOf::Taken.id(&operation));
-        assert!(before.is_ok() && taken.is_ok() && before != taken);
-        assert_eq!(before, FileOf::Before.id(&operation));
-        let kept = KeyFileId::from_random([1; 10]);
-        assert_eq!(FileOf::Kept(kept.clone()).id(&operation), Ok(kept));
+        let (backup, copied) = (KeyFileRef::Backup.id(&operation), KeyFileRef::Copied.id(&operation));
+        assert!(backup.is_ok() && copied.is_ok() && backup != copied);
+        assert_eq!(backup, KeyFileRef::Backup.id(&operation));
+        let stored = KeyFileId::from_random([1; 10]);
+        assert_eq!(KeyFileRef::Stored(stored.clone()).id(&operation), Ok(stored));
     }
 }

@@ -55,7 +55,8 @@ pub enum PkiWork {
         /// The cluster's CAs to include.
         cas: Vec<CaSlot>,
         /// More CA certificates, in PEM.
-        also: String,
+        #[serde(rename = "also")]
+        extra_pem: String,
         /// Path.
         path: String,
         /// Owner.
@@ -74,7 +75,8 @@ pub enum PkiWork {
         /// The cluster's CAs to trust.
         trust: Vec<CaSlot>,
         /// More CA certificates to trust, in PEM.
-        also: String,
+        #[serde(rename = "also")]
+        extra_pem: String,
     },
 }
 
@@ -100,20 +102,26 @@ impl PkiWork {
                 };
                 format!("write {source} to {certificate}, and its key to {key} ({owner}:{group} 0600)")
             }
-            Self::WriteTrust { cas, also, path, .. } => format!("write {} to {path}", trusted(cas, also)),
-            Self::ConsoleCredentials { trust, also, .. } if trust.is_empty() && also.is_empty() => {
+            Self::WriteTrust { cas, extra_pem: also, path, .. } => {
+                format!("write {} to {path}", describe_trust(cas, also))
+            }
+            Self::ConsoleCredentials { trust, extra_pem: also, .. } if trust.is_empty() && also.is_empty() => {
                 "remove the certificates from the console's credentials".into()
             }
-            Self::ConsoleCredentials { issuer, trust, also, .. } => {
+            Self::ConsoleCredentials { issuer, trust, extra_pem: also, .. } => {
                 let issue = |slot: CaSlot| format!(" and issue its client certificate from the {} CA", slot.as_str());
-                format!("make the console trust {}{}", trusted(trust, also), issuer.map(issue).unwrap_or_default())
+                format!(
+                    "make the console trust {}{}",
+                    describe_trust(trust, also),
+                    issuer.map(issue).unwrap_or_default()
+                )
             }
         }
     }
 }
 
-fn trusted(cas: &[CaSlot], also: &str) -> String {
-    let own = cas.iter().map(|slot| format!("the {} CA", slot.as_str()));
-    let others = quorate_pki::inspect_each(also).into_iter().map(|ca| format!("\"{}\"", ca.subject));
-    own.chain(others).collect::<Vec<_>>().join(" and ")
+fn describe_trust(cas: &[CaSlot], extra_pem: &str) -> String {
+    let cluster_cas = cas.iter().map(|slot| format!("the {} CA", slot.as_str()));
+    let others = quorate_pki::inspect_each(extra_pem).into_iter().map(|ca| format!("\"{}\"", ca.subject));
+    cluster_cas.chain(others).collect::<Vec<_>>().join(" and ")
 }

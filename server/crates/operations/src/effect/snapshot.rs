@@ -2,7 +2,7 @@
 //! reviewed; where the vault keeps it is `core`'s business.
 
 use super::ClusterTarget;
-use quorate_domain::{HostId, SnapshotId, snapshots::Snapshot, wide::Wide};
+use quorate_domain::{HostId, SnapshotId, json_u64::JsonU64, snapshots::Snapshot};
 use serde::{Deserialize, Serialize};
 
 /// A snapshot as a plan names it.
@@ -15,7 +15,7 @@ pub struct SnapshotRef {
     /// SHA-256 of the database in hex.
     pub sha256: String,
     /// Its bytes.
-    pub bytes: Wide,
+    pub bytes: JsonU64,
 }
 
 impl From<&Snapshot> for SnapshotRef {
@@ -39,14 +39,16 @@ pub enum SnapshotWork {
     /// The console reads one out of its vault into a file of its own, which this operation's hosts get.
     Fetch(SnapshotRef),
     /// The host of the lane gets it.
-    Bring {
+    #[serde(rename = "bring")]
+    Upload {
         /// Which.
         snapshot: SnapshotRef,
         /// Path on the host.
         path: String,
     },
     /// The host of the lane gets a file of another host, through the console.
-    Carry {
+    #[serde(rename = "carry")]
+    CopyFromHost {
         /// The other host.
         from: HostId,
         /// Its name when the plan was made.

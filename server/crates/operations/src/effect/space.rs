@@ -1,7 +1,7 @@
 //! Space maintenance, hash comparison and alarms, as data.
 
 use super::MemberTarget;
-use quorate_domain::wide::Wide;
+use quorate_domain::json_u64::JsonU64;
 use serde::{Deserialize, Serialize};
 
 /// One request. Its cluster lists the members that were healthy when the plan was made.
@@ -11,7 +11,7 @@ pub enum SpaceCall {
     /// Compacts the history, and waits until every member has freed its pages.
     Compact {
         /// The oldest revision that stays; the current one if none.
-        revision: Option<Wide>,
+        revision: Option<JsonU64>,
     },
     /// Defragments one member. The request is sent once.
     Defragment {
@@ -23,7 +23,7 @@ pub enum SpaceCall {
     /// Fails if a member's database is too close to its quota.
     CheckHeadroom {
         /// The quota of members that do not report their own.
-        quota: Wide,
+        quota: JsonU64,
     },
     /// Fails unless the voting members have the same hash.
     CompareHashes {

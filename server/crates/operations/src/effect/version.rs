@@ -40,7 +40,7 @@ pub enum VersionState {
 
 impl VersionState {
     /// This state in `cluster`.
-    pub fn of(self, cluster: &ClusterTarget) -> Condition {
+    pub fn into_condition(self, cluster: &ClusterTarget) -> Condition {
         Condition::Version { cluster: cluster.clone(), state: self }
     }
 
@@ -50,10 +50,10 @@ impl VersionState {
             Self::Runs { member, version } => format!("{member} runs etcd {version}"),
             Self::Cluster { version, storage } => {
                 let storage = if *storage { " and storage version" } else { "" };
-                format!("every member reports cluster version{storage} {}", line_name(*version))
+                format!("every member reports cluster version{storage} {}", minor_version(*version))
             }
             Self::Reversible { member, to } => {
-                format!("a member still runs etcd {}, or {member} has not started", line_name(*to))
+                format!("a member still runs etcd {}, or {member} has not started", minor_version(*to))
             }
             Self::Gates { member, gates } => {
                 let gates: Vec<String> = gates.iter().map(|(name, enabled)| format!("{name}={enabled}")).collect();
@@ -64,11 +64,11 @@ impl VersionState {
 }
 
 /// `3.5` for 3.5.16.
-pub(crate) fn line_name(version: Version) -> String {
+pub(crate) fn minor_version(version: Version) -> String {
     format!("{}.{}", version.major, version.minor)
 }
 
 /// The etcdctl arguments of [`super::Effect::Downgrade`].
 pub(crate) fn downgrade_command(to: Option<Version>) -> String {
-    to.map_or_else(|| "downgrade cancel".into(), |to| format!("downgrade enable {}", line_name(to)))
+    to.map_or_else(|| "downgrade cancel".into(), |to| format!("downgrade enable {}", minor_version(to)))
 }

@@ -11,14 +11,14 @@ use tokio::{
 };
 
 /// A task that writes lines until all senders are gone.
-pub(super) struct Writer {
+pub(super) struct OutputWriter {
     sender: UnboundedSender<NewOutput>,
     task: JoinHandle<()>,
 }
 
-const BATCH: usize = 200;
+const MAX_BATCH_LINES: usize = 200;
 
-impl Writer {
+impl OutputWriter {
     pub(super) fn start(store: Store, events: Arc<dyn EngineEvents>, operation: OperationId) -> Self {
         let (sender, receiver) = mpsc::unbounded_channel();
         let task = tokio::spawn(write(store, events, operation, receiver));
@@ -45,7 +45,7 @@ async fn write(
     mut receiver: UnboundedReceiver<NewOutput>,
 ) {
     let mut batch = Vec::new();
-    while receiver.recv_many(&mut batch, BATCH).await > 0 {
+    while receiver.recv_many(&mut batch, MAX_BATCH_LINES).await > 0 {
         match store.append_output(&operation, &std::mem::take(&mut batch)).await {
             Ok(written) => events.output(&operation, &written),
             // Output is a comfort: a full disk must not stop a step that is half done.

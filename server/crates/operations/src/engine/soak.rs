@@ -4,7 +4,7 @@
 use super::{Engine, parse_plan};
 use crate::{
     error::OperationError,
-    executor::{StepExecutor, Task},
+    executor::{StepContext, StepExecutor},
     plan::Plan,
 };
 use futures::{FutureExt, future::ready};
@@ -16,24 +16,24 @@ use quorate_domain::{
 use quorate_store::{NewAudit, OperationRow, Tx};
 use std::{sync::Arc, time::Duration};
 
-const SOAK: Duration = Duration::from_secs(30);
-const LOOK_EVERY: Duration = Duration::from_secs(3);
+const SOAK_DURATION: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Engine {
     /// Watches the cluster for 30 s and notes whether all members kept answering.
-    pub(super) fn soak(&self, row: OperationRow, plan: Plan) {
+    pub(super) fn start_soak(&self, row: OperationRow, plan: Plan) {
         let engine = self.clone();
         self.spawn(async move {
-            let held = engine.held(&row, &plan).await;
-            if let Err(error) = engine.note_soak(&row.id, held).await {
+            let healthy = engine.stays_healthy(&row, &plan).await;
+            if let Err(error) = engine.store_soak_result(&row.id, healthy).await {
                 tracing::warn!(operation = %row.id, %error, "cannot save the post-operation health check result");
             }
         });
     }
 
-    async fn held(&self, row: &OperationRow, plan: &Plan) -> bool {
-        let Some((cluster, down)) = Self::agreement(plan) else { return true };
-        let task = Task {
+    async fn stays_healthy(&self, row: &OperationRow, plan: &Plan) -> bool {
+        let Some((cluster, down)) = Self::final_health_check(plan) else { return true };
+        let task = StepContext {
             operation: row.id.clone(),
             cluster: row.cluster.clone(),
             step: plan.steps.len(),
@@ -42,50 +42,50 @@ impl Engine {
             cancelled: Arc::new(|| ready(false).boxed()),
         };
         let executor = StepExecutor { planner: self.0.planner.clone(), task };
-        let until = tokio::time::Instant::now() + SOAK;
-        while tokio::time::Instant::now() < until {
-            if let Err(why) = executor.members_agree(cluster, down).await {
-                if self.superseded(row).await {
+        let deadline = tokio::time::Instant::now() + SOAK_DURATION;
+        while tokio::time::Instant::now() < deadline {
+            if let Err(reason) = executor.members_agree(cluster, down).await {
+                if self.is_superseded(row).await {
                     return true;
                 }
-                tracing::warn!(operation = %row.id, why, "post-operation health check failed");
+                tracing::warn!(operation = %row.id, why = reason, "post-operation health check failed");
                 return false;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         true
     }
 
     /// Whether a later operation has started on the cluster; its changes are not a fault of this one.
-    async fn superseded(&self, row: &OperationRow) -> bool {
+    async fn is_superseded(&self, row: &OperationRow) -> bool {
         let newest = self.0.store.operations(1, None, row.cluster.as_ref()).await;
         newest.is_ok_and(|rows| rows.iter().any(|newest| newest.id != row.id))
     }
 
-    async fn note_soak(&self, id: &OperationId, held: bool) -> Result<(), OperationError> {
+    async fn store_soak_result(&self, id: &OperationId, healthy: bool) -> Result<(), OperationError> {
         let mut tx = self.0.store.begin().await?;
-        tx.set_soaked(id, held).await?;
+        tx.set_soaked(id, healthy).await?;
         tx.commit().await?;
         if let Some(row) = self.0.store.operation(id).await? {
-            self.0.events.moved(id, None, &self.progress(&row).await?);
+            self.0.events.progress_changed(id, None, &self.progress(&row).await?);
         }
         Ok(())
     }
 
     /// Soaks that an ended console left undecided begin again, if the operation ended a short while ago.
     pub(super) async fn resume_soaks(&self) -> Result<(), OperationError> {
-        let recent = self.now().plus_millis(-10 * 60 * 1000);
+        let cutoff = self.now().plus_millis(-10 * 60 * 1000);
         for row in self.0.store.operations(20, None, None).await? {
-            if row.state == OperationState::Done && row.soaked.is_none() && row.updated_at >= recent {
+            if row.state == OperationState::Done && row.soaked.is_none() && row.updated_at >= cutoff {
                 let plan = parse_plan(&row)?;
-                self.soak(row, plan);
+                self.start_soak(row, plan);
             }
         }
         Ok(())
     }
 
     /// The second audit row of an operation: how it came to rest.
-    pub(super) async fn audit_rest(
+    pub(super) async fn audit_outcome(
         &self,
         tx: &mut Tx,
         id: &OperationId,

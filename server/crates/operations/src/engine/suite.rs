@@ -4,16 +4,16 @@
 use super::Engine;
 use crate::{
     context::{EngineEvents, Planner},
-    effect::{Place, Run},
+    effect::{LaneLocation, Run},
     error::OperationError,
-    executor::{Executor, Task, Work},
+    executor::{Executor, LaneWork, StepContext},
     plan::Plan,
 };
 use async_trait::async_trait;
 use quorate_domain::{
     ClusterId, HostId, OperationId,
     host::{HostSummary, Trust},
-    operation::{Choice, LogEntry, LogKind, OperationState, OutputLine, Progress},
+    operation::{LogEntry, LogKind, OperationAction, OperationState, OutputLine, Progress},
 };
 use quorate_remote::{ConsoleKey, HostPool};
 use quorate_store::Store;
@@ -31,157 +31,166 @@ mod stop;
 
 /// What the hands have done and not taken back: (step, place).
 #[derive(Default)]
-struct World {
-    done: Mutex<BTreeSet<(usize, String)>>,
+struct AppliedLanes {
+    lanes: Mutex<BTreeSet<(usize, String)>>,
 }
 
 /// What the hands do at one step, besides noting it.
 #[derive(Clone, Copy, PartialEq)]
-enum Trouble {
+enum Fault {
     None,
     /// They fail before doing anything.
     Fail(usize),
     /// They do it, and the console dies before it can log so.
-    DieAfter(usize),
+    CrashAfter(usize),
     /// They take it back, and the console dies before it can log so.
-    DieAfterUndo(usize),
+    CrashAfterUndo(usize),
     /// They wait for the test while the step runs.
     Pause(usize),
     /// They wait for the test in the middle of the step, and then ask whether to go on.
-    Within(usize),
+    PauseThenCheckCancel(usize),
     /// The same, and the console dies once they were told to stop.
-    DieWithin(usize),
+    CrashOnCancel(usize),
 }
 
-struct NotingHands {
+struct RecordingExecutor {
     plan: Plan,
-    world: Arc<World>,
-    trouble: Trouble,
+    applied: Arc<AppliedLanes>,
+    fault: Fault,
     paused: Arc<Notify>,
-    go_on: Arc<Notify>,
+    resume: Arc<Notify>,
 }
 
 #[async_trait]
-impl Executor for NotingHands {
-    async fn run(&self, task: &Task, place: &Place, work: Work<'_>) -> Result<(), OperationError> {
-        let lane = self.plan.steps[task.step].lanes.iter().find(|l| l.place == *place).expect("a lane of the plan");
+impl Executor for RecordingExecutor {
+    async fn run(&self, task: &StepContext, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError> {
+        let lane =
+            self.plan.steps[task.step].lanes.iter().find(|l| l.location == *location).expect("a lane of the plan");
         let forward = work.actions == lane.actions.as_slice();
         let undoes = if forward { &[][..] } else { lane.actions.as_slice() };
         assert_eq!(work.undoes, undoes, "an undo waits for what may still run of its step, and nothing else does");
-        let trouble = self.trouble;
-        if forward && trouble == Trouble::Fail(task.step) {
+        let fault = self.fault;
+        if forward && fault == Fault::Fail(task.step) {
             return Err(OperationError::Verify("told to fail".into()));
         }
-        let key = (task.step, place.name().to_owned());
+        let key = (task.step, location.name().to_owned());
         if forward {
-            self.world.done.lock().expect("lock").insert(key);
+            self.applied.lanes.lock().expect("lock").insert(key);
         } else {
-            self.world.done.lock().expect("lock").remove(&key);
+            self.applied.lanes.lock().expect("lock").remove(&key);
         }
-        let within = [Trouble::Within(task.step), Trouble::DieWithin(task.step)].contains(&trouble);
-        if forward && (within || trouble == Trouble::Pause(task.step)) {
+        let checks_cancel = [Fault::PauseThenCheckCancel(task.step), Fault::CrashOnCancel(task.step)].contains(&fault);
+        if forward && (checks_cancel || fault == Fault::Pause(task.step)) {
             self.paused.notify_one();
-            self.go_on.notified().await;
+            self.resume.notified().await;
         }
-        if forward && within && (task.cancelled)().await {
-            assert!(trouble == Trouble::Within(task.step), "the console dies here");
+        if forward && checks_cancel && (task.cancelled)().await {
+            assert!(fault == Fault::PauseThenCheckCancel(task.step), "the console dies here");
             return Err(OperationError::Cancelled);
         }
-        let dies = if forward { Trouble::DieAfter(task.step) } else { Trouble::DieAfterUndo(task.step) };
-        assert!(trouble != dies, "the console dies here");
+        let crash = if forward { Fault::CrashAfter(task.step) } else { Fault::CrashAfterUndo(task.step) };
+        assert!(fault != crash, "the console dies here");
         Ok(())
     }
 
-    async fn diagnose(&self, _task: &Task, _place: &Place, _commands: &[Run]) {}
+    async fn diagnose(&self, _task: &StepContext, _place: &LaneLocation, _commands: &[Run]) {}
 }
 
 #[derive(Default)]
 struct Listener(Notify);
 
 impl EngineEvents for Listener {
-    fn moved(&self, _operation: &OperationId, _entry: Option<&LogEntry>, _progress: &Progress) {
+    fn progress_changed(&self, _operation: &OperationId, _entry: Option<&LogEntry>, _progress: &Progress) {
         self.0.notify_one();
     }
     fn output(&self, _operation: &OperationId, _lines: &[OutputLine]) {}
 }
 
 /// A store with the plan's operation in it, and engines that come and go.
-struct Bench {
+struct Fixture {
     plan: Plan,
     store: Store,
     planner: Planner,
-    world: Arc<World>,
+    applied: Arc<AppliedLanes>,
     id: OperationId,
     paused: Arc<Notify>,
-    go_on: Arc<Notify>,
+    resume: Arc<Notify>,
     _dir: tempfile::TempDir,
 }
 
-fn dies() {
+fn simulate_crash() {
     panic!("the console dies right after a log entry");
 }
 
-impl Bench {
+impl Fixture {
     async fn new(plan: Plan) -> Self {
-        let (dir, store) = database::fresh().await;
+        let (dir, store) = database::empty_store().await;
         let hosts = HostPool::new(&dir.path().join("run"), &ConsoleKey::generate("suite").expect("a key")).await;
-        let planner = Planner { inventory: Arc::new(inventory::Known::default()), hosts: hosts.expect("a pool") };
+        let planner =
+            Planner { inventory: Arc::new(inventory::FakeInventory::default()), hosts: hosts.expect("a pool") };
         let mut tx = store.begin().await.expect("begins");
         for (n, host) in plan.hosts.iter().enumerate() {
-            tx.insert_host(&registered(host, n)).await.expect("a host");
+            tx.insert_host(&test_host(host, n)).await.expect("a host");
         }
         tx.commit().await.expect("commits");
-        let world = Arc::default();
-        let (paused, go_on) = (Arc::default(), Arc::default());
+        let applied = Arc::default();
+        let (paused, resume) = (Arc::default(), Arc::default());
         let id = OperationId::from_random([0; 10]);
-        let mut bench = Self { plan, store, planner, world, id, paused, go_on, _dir: dir };
-        bench.insert().await;
-        bench
+        let mut fixture = Self { plan, store, planner, applied, id, paused, resume, _dir: dir };
+        fixture.insert_operation().await;
+        fixture
     }
 
-    async fn insert(&mut self) {
-        let engine = self.engine(Trouble::None, None);
-        let row = engine.row(&self.plan, "tester", ClusterId::from_random([9; 10])).expect("a row");
+    async fn insert_operation(&mut self) {
+        let engine = self.engine(Fault::None, None);
+        let row = engine.new_operation(&self.plan, "tester", ClusterId::from_random([9; 10])).expect("a row");
         self.id = row.id.clone();
         let mut tx = self.store.begin().await.expect("begins");
         tx.insert_operation(&row).await.expect("inserted");
         tx.commit().await.expect("commits");
     }
 
-    fn engine(&self, trouble: Trouble, abort_after: Option<u32>) -> Engine {
-        let executor = NotingHands {
+    fn engine(&self, fault: Fault, abort_after: Option<u32>) -> Engine {
+        let executor = RecordingExecutor {
             plan: self.plan.clone(),
-            world: self.world.clone(),
-            trouble,
+            applied: self.applied.clone(),
+            fault,
             paused: self.paused.clone(),
-            go_on: self.go_on.clone(),
+            resume: self.resume.clone(),
         };
         let events = Arc::new(Listener::default());
-        Engine::with_executor(self.store.clone(), self.planner.clone(), Arc::new(executor), events, abort_after, dies)
+        Engine::with_executor(
+            self.store.clone(),
+            self.planner.clone(),
+            Arc::new(executor),
+            events,
+            abort_after,
+            simulate_crash,
+        )
     }
 
     /// Lets a fresh engine (a console that was just started) work until it rests or dies.
-    async fn work(&self, trouble: Trouble, abort_after: Option<u32>) -> OperationState {
+    async fn run(&self, fault: Fault, abort_after: Option<u32>) -> OperationState {
         // What `recover` does for a known kind, in a task that the test can join.
-        self.settle(&self.engine(trouble, abort_after)).await
+        self.run_confirming(&self.engine(fault, abort_after)).await
     }
 
     /// Lets each step begin that waits for a person.
-    async fn settle(&self, engine: &Engine) -> OperationState {
+    async fn run_confirming(&self, engine: &Engine) -> OperationState {
         loop {
-            let state = self.rest(engine).await;
+            let state = self.run_until_idle(engine).await;
             if state != OperationState::Waiting {
                 return state;
             }
-            self.press(engine, Choice::Proceed).await;
+            self.apply_action(engine, OperationAction::Proceed).await;
         }
     }
 
-    async fn rest(&self, engine: &Engine) -> OperationState {
+    async fn run_until_idle(&self, engine: &Engine) -> OperationState {
         let id = self.id.clone();
-        let driven = engine.clone();
+        let task_engine = engine.clone();
         // A death is a panic of the driving task; joining it is how the test learns of either end.
-        let _death_or_rest = tokio::spawn(async move { driven.drive(&id).await }).await;
+        let _outcome = tokio::spawn(async move { task_engine.drive(&id).await }).await;
         self.state().await
     }
 
@@ -189,42 +198,42 @@ impl Bench {
         self.store.operation(&self.id).await.expect("read").expect("there").state
     }
 
-    async fn press(&self, engine: &Engine, choice: Choice) {
+    async fn apply_action(&self, engine: &Engine, action: OperationAction) {
         let row = self.store.operation(&self.id).await.expect("read").expect("there");
         let mut tx = self.store.begin().await.expect("begins");
-        engine.steer(&mut tx, &row, choice, "tester").await.expect("open");
+        engine.apply_action(&mut tx, &row, action, "tester").await.expect("open");
         tx.commit().await.expect("commits");
     }
 
-    async fn press_and_work(&self, choice: Choice, trouble: Trouble) -> OperationState {
-        let engine = self.engine(trouble, None);
-        self.press(&engine, choice).await;
-        self.settle(&engine).await
+    async fn apply_and_run(&self, action: OperationAction, fault: Fault) -> OperationState {
+        let engine = self.engine(fault, None);
+        self.apply_action(&engine, action).await;
+        self.run_confirming(&engine).await
     }
 
-    async fn refuses(&self, choice: Choice) -> bool {
+    async fn rejects(&self, action: OperationAction) -> bool {
         let row = self.store.operation(&self.id).await.expect("read").expect("there");
         let mut tx = self.store.begin().await.expect("begins");
-        let refused = self.engine(Trouble::None, None).steer(&mut tx, &row, choice, "tester").await.is_err();
+        let refused = self.engine(Fault::None, None).apply_action(&mut tx, &row, action, "tester").await.is_err();
         tx.rollback().await.expect("rolls back");
         refused
     }
 
-    fn everything(&self) -> BTreeSet<(usize, String)> {
+    fn all_lanes(&self) -> BTreeSet<(usize, String)> {
         let steps = self.plan.steps.iter().enumerate();
-        steps.flat_map(|(i, s)| s.lanes.iter().map(move |l| (i, l.place.name().to_owned()))).collect()
+        steps.flat_map(|(i, s)| s.lanes.iter().map(move |l| (i, l.location.name().to_owned()))).collect()
     }
 
-    fn done(&self) -> BTreeSet<(usize, String)> {
-        self.world.done.lock().expect("lock").clone()
+    fn applied_lanes(&self) -> BTreeSet<(usize, String)> {
+        self.applied.lanes.lock().expect("lock").clone()
     }
 
-    async fn starts(&self) -> usize {
+    async fn start_count(&self) -> usize {
         self.store.log(&self.id).await.expect("log").iter().filter(|e| e.kind == LogKind::Started).count()
     }
 }
 
-fn registered(id: &HostId, n: usize) -> HostSummary {
+fn test_host(id: &HostId, n: usize) -> HostSummary {
     HostSummary {
         id: id.clone(),
         name: format!("host{n}"),
@@ -235,7 +244,7 @@ fn registered(id: &HostId, n: usize) -> HostSummary {
 }
 
 /// Whether what was done is taken back when `step` has begun.
-fn undoable(plan: &Plan, step: usize) -> bool {
+fn can_roll_back(plan: &Plan, step: usize) -> bool {
     plan.point_of_no_return.is_none_or(|p| step < p as usize)
 }
 
@@ -243,7 +252,7 @@ fn undoable(plan: &Plan, step: usize) -> bool {
 fn plans() -> Vec<Plan> {
     use crate::kinds::{
         add_member, adopt_cluster, copy_keys, delete_keys, edit_settings, finish_removal, import_keys, install_cluster,
-        move_leader, promote_member, remove_member, repair_drift, replace_member, rescue_cluster, restore_in_place,
+        move_leader, promote_member, quorum_recovery, remove_member, repair_drift, replace_member, restore_in_place,
         restore_new, return_from_restore, rolling_restart, rotate_ssh_key, shrink_cluster, uninstall_cluster,
         update_member_urls,
     };
@@ -269,7 +278,7 @@ fn plans() -> Vec<Plan> {
         remove_member::tests::sample_plan(),
         repair_drift::tests::sample_plan(),
         replace_member::tests::sample_plan(),
-        rescue_cluster::tests::sample_plan(),
+        quorum_recovery::tests::sample_plan(),
         restore_in_place::tests::sample_plan(),
         restore_new::tests::sample_plan(),
         return_from_restore::tests::sample_plan(),
@@ -297,122 +306,136 @@ fn fault_plans() -> Vec<Plan> {
 }
 
 #[tokio::test]
-async fn the_straight_way_does_every_lane_once_and_logs_before_each() {
+async fn successful_run_applies_each_lane_and_logs_each_step_once() {
     for plan in plans() {
-        let bench = Bench::new(plan).await;
-        assert_eq!(bench.work(Trouble::None, None).await, OperationState::Done);
-        assert_eq!(bench.done(), bench.everything());
-        assert_eq!(bench.starts().await, bench.plan.steps.len());
+        let fixture = Fixture::new(plan).await;
+        assert_eq!(fixture.run(Fault::None, None).await, OperationState::Done);
+        assert_eq!(fixture.applied_lanes(), fixture.all_lanes());
+        assert_eq!(fixture.start_count().await, fixture.plan.steps.len());
     }
 }
 
 #[tokio::test]
-async fn a_step_that_was_done_and_not_logged_is_done_twice_and_nothing_else_changes() {
+async fn step_is_repeated_after_a_crash_before_its_log_entry() {
     for plan in fault_plans() {
         for step in 0..plan.steps.len() {
-            let bench = Bench::new(plan.clone()).await;
-            assert_eq!(bench.work(Trouble::DieAfter(step), None).await, OperationState::Running);
-            assert_eq!(bench.work(Trouble::None, None).await, OperationState::Done);
-            assert_eq!(bench.done(), bench.everything());
-            assert_eq!(bench.starts().await, bench.plan.steps.len() + 1, "step {step} twice");
+            let fixture = Fixture::new(plan.clone()).await;
+            assert_eq!(fixture.run(Fault::CrashAfter(step), None).await, OperationState::Running);
+            assert_eq!(fixture.run(Fault::None, None).await, OperationState::Done);
+            assert_eq!(fixture.applied_lanes(), fixture.all_lanes());
+            assert_eq!(fixture.start_count().await, fixture.plan.steps.len() + 1, "step {step} twice");
         }
     }
 }
 
 #[tokio::test]
-async fn death_after_each_log_entry_is_resumed() {
+async fn resumes_after_a_crash_at_each_log_entry() {
     for plan in fault_plans() {
-        let waits = plan.steps.iter().filter(|step| step.waits.is_some()).count();
+        let waits = plan.steps.iter().filter(|step| step.confirmation.is_some()).count();
         for entry in 1..u32::try_from(plan.steps.len() * 2 + waits).expect("few") {
-            let bench = Bench::new(plan.clone()).await;
-            bench.work(Trouble::None, Some(entry)).await;
-            assert_eq!(bench.work(Trouble::None, None).await, OperationState::Done, "after entry {entry}");
-            assert_eq!(bench.done(), bench.everything());
+            let fixture = Fixture::new(plan.clone()).await;
+            fixture.run(Fault::None, Some(entry)).await;
+            assert_eq!(fixture.run(Fault::None, None).await, OperationState::Done, "after entry {entry}");
+            assert_eq!(fixture.applied_lanes(), fixture.all_lanes());
         }
     }
 }
 
 #[tokio::test]
-async fn a_failure_at_each_step_can_be_retried_or_taken_back_whole() {
+async fn failed_step_can_be_retried_or_rolled_back() {
     for plan in fault_plans() {
         for step in 0..plan.steps.len() {
-            let bench = Bench::new(plan.clone()).await;
-            assert_eq!(bench.work(Trouble::Fail(step), None).await, OperationState::Stuck);
-            assert_eq!(bench.press_and_work(Choice::Retry, Trouble::Fail(step)).await, OperationState::Stuck);
-            assert_eq!(bench.press_and_work(Choice::Retry, Trouble::None).await, OperationState::Done);
-            let bench = Bench::new(plan.clone()).await;
-            bench.work(Trouble::Fail(step), None).await;
-            if !undoable(&plan, step) {
-                assert!(bench.refuses(Choice::Undo).await, "{}: step {step} cannot be taken back", plan.kind);
+            let fixture = Fixture::new(plan.clone()).await;
+            assert_eq!(fixture.run(Fault::Fail(step), None).await, OperationState::Stuck);
+            assert_eq!(fixture.apply_and_run(OperationAction::Retry, Fault::Fail(step)).await, OperationState::Stuck);
+            assert_eq!(fixture.apply_and_run(OperationAction::Retry, Fault::None).await, OperationState::Done);
+            let fixture = Fixture::new(plan.clone()).await;
+            fixture.run(Fault::Fail(step), None).await;
+            if !can_roll_back(&plan, step) {
+                assert!(
+                    fixture.rejects(OperationAction::Undo).await,
+                    "{}: step {step} cannot be taken back",
+                    plan.kind
+                );
                 continue;
             }
-            assert_eq!(bench.press_and_work(Choice::Undo, Trouble::None).await, OperationState::Unwound);
-            assert_eq!(bench.done(), BTreeSet::new(), "everything was taken back");
+            assert_eq!(fixture.apply_and_run(OperationAction::Undo, Fault::None).await, OperationState::RolledBack);
+            assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "everything was taken back");
         }
     }
 }
 
 #[tokio::test]
-async fn an_undo_that_died_in_the_middle_is_undone_twice() {
+async fn rollback_resumes_after_a_crash() {
     for plan in fault_plans() {
         let last = plan.point_of_no_return.map_or(plan.steps.len(), |p| p as usize).saturating_sub(1);
         for step in 0..last {
-            let bench = Bench::new(plan.clone()).await;
-            bench.work(Trouble::Fail(last), None).await;
-            assert_eq!(bench.press_and_work(Choice::Undo, Trouble::DieAfterUndo(step)).await, OperationState::Undoing);
-            assert_eq!(bench.work(Trouble::None, None).await, OperationState::Unwound);
-            assert_eq!(bench.done(), BTreeSet::new());
+            let fixture = Fixture::new(plan.clone()).await;
+            fixture.run(Fault::Fail(last), None).await;
+            assert_eq!(
+                fixture.apply_and_run(OperationAction::Undo, Fault::CrashAfterUndo(step)).await,
+                OperationState::Undoing
+            );
+            assert_eq!(fixture.run(Fault::None, None).await, OperationState::RolledBack);
+            assert_eq!(fixture.applied_lanes(), BTreeSet::new());
         }
     }
 }
 
 #[tokio::test]
-async fn a_step_that_waits_for_a_person_waits_through_a_restart_and_can_still_be_taken_back() {
+async fn confirmation_step_survives_a_restart_and_can_be_rolled_back() {
     let waiting = plans().into_iter().filter_map(|plan| {
-        let step = plan.steps.iter().position(|step| step.waits.is_some())?;
+        let step = plan.steps.iter().position(|step| step.confirmation.is_some())?;
         Some((plan, step))
     });
-    let mut seen = 0;
+    let mut tested = 0;
     for (plan, step) in waiting {
-        seen += 1;
-        let asks = plan.steps.iter().filter(|step| step.waits.is_some()).count();
-        assert_eq!(asks, 1, "{}: “Proceed” names no question", plan.kind);
-        let bench = Bench::new(plan).await;
-        for _console in 0..2 {
-            let engine = bench.engine(Trouble::None, None);
-            assert_eq!(bench.rest(&engine).await, OperationState::Waiting, "a restart changes nothing");
-            assert!(bench.done().iter().all(|(done, _)| *done < step));
-            assert_eq!(bench.starts().await, step);
+        tested += 1;
+        let confirmations = plan.steps.iter().filter(|step| step.confirmation.is_some()).count();
+        assert_eq!(confirmations, 1, "{}: “Proceed” names no question", plan.kind);
+        let fixture = Fixture::new(plan).await;
+        for _restart in 0..2 {
+            let engine = fixture.engine(Fault::None, None);
+            assert_eq!(fixture.run_until_idle(&engine).await, OperationState::Waiting, "a restart changes nothing");
+            assert!(fixture.applied_lanes().iter().all(|(applied_step, _)| *applied_step < step));
+            assert_eq!(fixture.start_count().await, step);
         }
-        assert!(bench.refuses(Choice::Retry).await && bench.refuses(Choice::Cancel).await);
-        assert_eq!(bench.store.claims_of_hosts().await.expect("claims").len(), bench.plan.hosts.len());
+        assert!(fixture.rejects(OperationAction::Retry).await && fixture.rejects(OperationAction::Cancel).await);
+        assert_eq!(fixture.store.claims_of_hosts().await.expect("claims").len(), fixture.plan.hosts.len());
         // The console dies between the press and the beginning.
-        let engine = bench.engine(Trouble::None, None);
-        bench.press(&engine, Choice::Proceed).await;
-        assert_eq!(bench.rest(&bench.engine(Trouble::None, None)).await, OperationState::Done, "nobody is asked twice");
-        let bench = Bench::new(bench.plan.clone()).await;
-        bench.rest(&bench.engine(Trouble::None, None)).await;
-        assert_eq!(bench.press_and_work(Choice::Undo, Trouble::None).await, OperationState::Unwound);
-        assert_eq!(bench.done(), BTreeSet::new(), "everything was taken back");
+        let engine = fixture.engine(Fault::None, None);
+        fixture.apply_action(&engine, OperationAction::Proceed).await;
+        assert_eq!(
+            fixture.run_until_idle(&fixture.engine(Fault::None, None)).await,
+            OperationState::Done,
+            "nobody is asked twice"
+        );
+        let fixture = Fixture::new(fixture.plan.clone()).await;
+        fixture.run_until_idle(&fixture.engine(Fault::None, None)).await;
+        assert_eq!(fixture.apply_and_run(OperationAction::Undo, Fault::None).await, OperationState::RolledBack);
+        assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "everything was taken back");
     }
-    assert!(seen > 0, "a kind has such a step");
+    assert!(tested > 0, "a kind has such a step");
 }
 
 #[tokio::test]
-async fn a_handed_over_operation_frees_its_claims_and_an_illegal_choice_is_refused() {
+async fn finishing_manually_releases_claims_and_invalid_actions_fail() {
     for plan in plans() {
-        let bench = Bench::new(plan).await;
-        bench.work(Trouble::Fail(bench.plan.steps.len().min(2) - 1), None).await;
-        let engine = bench.engine(Trouble::None, None);
-        let row = bench.store.operation(&bench.id).await.expect("read").expect("there");
-        let mut tx = bench.store.begin().await.expect("begins");
-        assert!(engine.steer(&mut tx, &row, Choice::Cancel, "tester").await.is_err());
+        let fixture = Fixture::new(plan).await;
+        fixture.run(Fault::Fail(fixture.plan.steps.len().min(2) - 1), None).await;
+        let engine = fixture.engine(Fault::None, None);
+        let row = fixture.store.operation(&fixture.id).await.expect("read").expect("there");
+        let mut tx = fixture.store.begin().await.expect("begins");
+        assert!(engine.apply_action(&mut tx, &row, OperationAction::Cancel, "tester").await.is_err());
         tx.rollback().await.expect("rolls back");
-        assert_eq!(bench.store.claims_of_hosts().await.expect("claims").len(), bench.plan.hosts.len());
-        let of_clusters = bench.store.claims_of_clusters().await.expect("claims");
-        assert_eq!(of_clusters.is_empty(), bench.plan.cluster_name.is_empty(), "{}", bench.plan.kind);
-        assert_eq!(bench.press_and_work(Choice::HandOver, Trouble::None).await, OperationState::HandedOver);
-        assert!(bench.store.claims_of_hosts().await.expect("claims").is_empty());
-        assert!(bench.store.claims_of_clusters().await.expect("claims").is_empty());
+        assert_eq!(fixture.store.claims_of_hosts().await.expect("claims").len(), fixture.plan.hosts.len());
+        let cluster_claims = fixture.store.claims_of_clusters().await.expect("claims");
+        assert_eq!(cluster_claims.is_empty(), fixture.plan.cluster_name.is_empty(), "{}", fixture.plan.kind);
+        assert_eq!(
+            fixture.apply_and_run(OperationAction::FinishManually, Fault::None).await,
+            OperationState::FinishedManually
+        );
+        assert!(fixture.store.claims_of_hosts().await.expect("claims").is_empty());
+        assert!(fixture.store.claims_of_clusters().await.expect("claims").is_empty());
     }
 }

@@ -2,9 +2,9 @@
 
 use super::StepExecutor;
 use crate::{
-    effect::{ClusterTarget, Place},
+    effect::{ClusterTarget, LaneLocation},
     error::OperationError,
-    steps::restore::seconds_for,
+    steps::restore::processing_seconds,
 };
 use quorate_domain::cluster::{CORRUPT, NOSPACE};
 use quorate_etcd::{Alarm, EtcdError, MemberClient, StatusReply};
@@ -13,23 +13,23 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(10);
 
 /// A connection to a member, and the member's name.
-type Member<'a> = (&'a str, MemberClient);
+type NamedClient<'a> = (&'a str, MemberClient);
 
 impl StepExecutor {
     /// See [`crate::effect::Effect::ClearAlarms`].
     pub(super) async fn clear_alarms(
         &self,
-        place: &Place,
+        location: &LaneLocation,
         cluster: &ClusterTarget,
         quota: u64,
         corrupt: bool,
     ) -> Result<(), OperationError> {
-        let mut members: Vec<Member<'_>> = Vec::new();
+        let mut members: Vec<NamedClient<'_>> = Vec::new();
         for (index, member) in cluster.members.iter().enumerate() {
-            members.push((&member.name, self.reached(cluster, index).await?));
+            members.push((&member.name, self.member_client(cluster, index).await?));
         }
         let Some((name, first)) = members.first() else { return Ok(()) };
-        let alarms = first.status(DEADLINE).await.map_err(failed(name, "read the alarms"))?.alarms();
+        let alarms = first.status(DEADLINE).await.map_err(etcd_error(name, "read the alarms"))?.alarms();
         let raised = |name: &str| alarms.iter().any(|alarm| alarm.name == name);
         if raised(CORRUPT) && !corrupt {
             return Err(OperationError::Verify(
@@ -40,9 +40,9 @@ impl StepExecutor {
         }
         // Just below the quota, the test write would pass and the first client would raise the alarm again.
         let limit = if raised(NOSPACE) { quota / 10 * 9 } else { quota };
-        if largest(&members).await? >= limit {
-            self.reclaim_space(place, &members).await?;
-            let size = largest(&members).await?;
+        if largest_db_size(&members).await? >= limit {
+            self.reclaim_space(location, &members).await?;
+            let size = largest_db_size(&members).await?;
             if size >= quota {
                 return Err(OperationError::Verify(format!(
                     "The live keys need {} MiB after compaction and defragmentation, but the quota is {} MiB. Roll back, raise \
@@ -53,32 +53,32 @@ impl StepExecutor {
             }
         }
         // Read again: a request against a full database raises a new alarm.
-        for alarm in first.status(DEADLINE).await.map_err(failed(name, "read the alarms"))?.alarms() {
-            first.disarm(&alarm, DEADLINE).await.map_err(failed(name, "disarm an alarm"))?;
+        for alarm in first.status(DEADLINE).await.map_err(etcd_error(name, "read the alarms"))?.alarms() {
+            first.disarm(&alarm, DEADLINE).await.map_err(etcd_error(name, "disarm an alarm"))?;
             let Alarm { member, name } = alarm;
-            self.say(place, format!("disarmed the {name} alarm of member {member}"));
+            self.print(location, format!("disarmed the {name} alarm of member {member}"));
         }
         Ok(())
     }
 
-    async fn reclaim_space(&self, place: &Place, members: &[Member<'_>]) -> Result<(), OperationError> {
+    async fn reclaim_space(&self, location: &LaneLocation, members: &[NamedClient<'_>]) -> Result<(), OperationError> {
         for member @ (name, client) in members {
             let before = status(member).await?.status;
-            let deadline = super::seconds(seconds_for(before.db_size.0));
-            client.compact(before.revision, deadline).await.map_err(failed(name, "compact the history"))?;
-            client.defragment(deadline).await.map_err(failed(name, "defragment the database"))?;
+            let deadline = super::seconds(processing_seconds(before.db_size.0));
+            client.compact(before.revision, deadline).await.map_err(etcd_error(name, "compact the history"))?;
+            client.defragment(deadline).await.map_err(etcd_error(name, "defragment the database"))?;
             let (from, to) = (before.db_size.0 >> 20, status(member).await?.status.db_size.0 >> 20);
-            self.say(place, format!("{name}: compacted and defragmented from {from} MiB to {to} MiB"));
+            self.print(location, format!("{name}: compacted and defragmented from {from} MiB to {to} MiB"));
         }
         Ok(())
     }
 }
 
-async fn status((name, client): &Member<'_>) -> Result<StatusReply, OperationError> {
-    client.status(DEADLINE).await.map_err(failed(name, "read the status"))
+async fn status((name, client): &NamedClient<'_>) -> Result<StatusReply, OperationError> {
+    client.status(DEADLINE).await.map_err(etcd_error(name, "read the status"))
 }
 
-async fn largest(members: &[Member<'_>]) -> Result<u64, OperationError> {
+async fn largest_db_size(members: &[NamedClient<'_>]) -> Result<u64, OperationError> {
     let mut largest = 0;
     for member in members {
         largest = largest.max(status(member).await?.status.db_size.0);
@@ -86,6 +86,6 @@ async fn largest(members: &[Member<'_>]) -> Result<u64, OperationError> {
     Ok(largest)
 }
 
-fn failed(member: &str, action: &str) -> impl Fn(EtcdError) -> OperationError {
+fn etcd_error(member: &str, action: &str) -> impl Fn(EtcdError) -> OperationError {
     move |error| OperationError::Verify(format!("{member}: cannot {action}: {error}"))
 }

@@ -2,7 +2,7 @@
 
 use super::StepExecutor;
 use crate::{
-    effect::{AuthCall, ClusterTarget, Place},
+    effect::{AuthCall, ClusterTarget, LaneLocation},
     error::OperationError,
 };
 use quorate_domain::{
@@ -14,16 +14,16 @@ use secrecy::SecretString;
 use std::time::{Duration, Instant};
 
 /// How long a call is retried, which covers the election after a member fails.
-const RETRY_FOR: Duration = Duration::from_secs(30);
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Why an attempt failed.
-enum Failure {
+enum AttemptError {
     Temporary(String),
     Final(String),
 }
 
-impl From<EtcdError> for Failure {
+impl From<EtcdError> for AttemptError {
     fn from(error: EtcdError) -> Self {
         match error {
             EtcdError::Refused { .. } => Self::Final(error.to_string()),
@@ -35,42 +35,42 @@ impl From<EtcdError> for Failure {
 impl StepExecutor {
     pub(super) async fn auth_call(
         &self,
-        place: &Place,
+        location: &LaneLocation,
         cluster: &ClusterTarget,
         call: &AuthCall,
     ) -> Result<(), OperationError> {
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
             match self.attempt_auth_call(cluster, call).await {
                 Ok(outcome) => {
-                    self.say(place, outcome.to_owned());
+                    self.print(location, outcome.to_owned());
                     return Ok(());
                 }
-                Err(Failure::Temporary(why)) if begun.elapsed() < RETRY_FOR => {
-                    self.say(place, format!("{why}; retrying"));
-                    tokio::time::sleep(PAUSE).await;
+                Err(AttemptError::Temporary(reason)) if started.elapsed() < RETRY_TIMEOUT => {
+                    self.print(location, format!("{reason}; retrying"));
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
-                Err(Failure::Temporary(why) | Failure::Final(why)) => {
-                    return Err(OperationError::Verify(format!("{}: {why}", cluster.name)));
+                Err(AttemptError::Temporary(reason) | AttemptError::Final(reason)) => {
+                    return Err(OperationError::Verify(format!("{}: {reason}", cluster.name)));
                 }
             }
         }
     }
 
-    async fn attempt_auth_call(&self, cluster: &ClusterTarget, call: &AuthCall) -> Result<&'static str, Failure> {
+    async fn attempt_auth_call(&self, cluster: &ClusterTarget, call: &AuthCall) -> Result<&'static str, AttemptError> {
         match call {
             AuthCall::StoreLogin { access, user } => {
                 return self.store_login(access, user, self.random_password()).await;
             }
             AuthCall::CopyLogin { from, to } => {
-                let source = self.planner.inventory.access(from).await.map_err(Failure::Final)?;
+                let source = self.planner.inventory.credentials(from).await.map_err(AttemptError::Final)?;
                 let Some((user, password)) = source.login() else { return Ok("the source cluster has no login") };
                 return self.store_login(to, user, password.clone()).await;
             }
             AuthCall::EnsureRoot | AuthCall::RegisterLogin | AuthCall::Enable | AuthCall::Disable => {}
         }
-        let seen = self.planner.observe(cluster).await.map_err(Failure::Temporary)?;
-        let client = self.planner.leader_client(cluster, &seen).await.map_err(Failure::Temporary)?;
+        let observation = self.planner.observe(cluster).await.map_err(AttemptError::Temporary)?;
+        let client = self.planner.leader_client(cluster, &observation).await.map_err(AttemptError::Temporary)?;
         Ok(match (call, client.auth_enabled().await?) {
             (AuthCall::Disable, true) => {
                 client.set_auth_enabled(false).await?;
@@ -97,9 +97,10 @@ impl StepExecutor {
         access: &SecretId,
         user: &str,
         password: SecretString,
-    ) -> Result<&'static str, Failure> {
-        let id = self.task.cluster.as_ref().ok_or_else(|| Failure::Final("the operation has no cluster ID".into()))?;
-        self.planner.inventory.store_login(id, access, user, password).await.map_err(Failure::Final)?;
+    ) -> Result<&'static str, AttemptError> {
+        let id =
+            self.task.cluster.as_ref().ok_or_else(|| AttemptError::Final("the operation has no cluster ID".into()))?;
+        self.planner.inventory.store_login(id, access, user, password).await.map_err(AttemptError::Final)?;
         Ok("stored the console's login")
     }
 
@@ -109,11 +110,11 @@ impl StepExecutor {
     }
 }
 
-async fn enable(client: &MemberClient) -> Result<&'static str, Failure> {
+async fn enable(client: &MemberClient) -> Result<&'static str, AttemptError> {
     let auth = client.auth_state().await?;
     if !auth.console_user.as_deref().and_then(|name| auth.user(name)).is_some_and(EtcdUser::is_root) {
-        let why = "authentication was not enabled, because the console has no etcd user with the role root";
-        return Err(Failure::Final(why.into()));
+        let message = "authentication was not enabled, because the console has no etcd user with the role root";
+        return Err(AttemptError::Final(message.into()));
     }
     client.set_auth_enabled(true).await?;
     Ok("enabled authentication")

@@ -2,21 +2,21 @@
 //! what the command printed stands alone. curl's numbers are those of its manual's EXIT CODES.
 
 /// Why `argv` ended with `status` after printing `printed`, and what to do; none when that is not known.
-pub(super) fn why(argv: &[String], status: i32, printed: &str) -> Option<&'static str> {
-    if printed.contains("No space left on device") || printed.contains("Disk quota exceeded") {
+pub(super) fn explain(argv: &[String], status: i32, output: &str) -> Option<&'static str> {
+    if output.contains("No space left on device") || output.contains("Disk quota exceeded") {
         return Some("the disk is full: free some space on the host, then retry");
     }
-    if argv.iter().any(|word| word == "apt-get" || word == "dnf") {
-        let says = |words: &[&str]| words.iter().any(|words| printed.contains(words));
-        if says(&["Unable to locate package", "was not found", "Unable to find a match"]) {
+    if argv.iter().any(|arg| arg == "apt-get" || arg == "dnf") {
+        let contains_any = |patterns: &[&str]| patterns.iter().any(|patterns| output.contains(patterns));
+        if contains_any(&["Unable to locate package", "was not found", "Unable to find a match"]) {
             return Some("the package is no longer available: roll back and review the plan again");
         }
-        if says(&["Could not get lock", "Unable to acquire the dpkg frontend lock"]) {
+        if contains_any(&["Could not get lock", "Unable to acquire the dpkg frontend lock"]) {
             return Some("another process holds the package manager lock: retry after it finishes");
         }
     }
     match (argv.first().map(String::as_str)?, status) {
-        ("curl", 22) if printed.contains("404") => {
+        ("curl", 22) if output.contains("404") => {
             Some("archive not found: check the version and the download URL, or upload the archive from the console")
         }
         ("curl", 22) => {
@@ -45,30 +45,34 @@ pub(super) fn why(argv: &[String], status: i32, printed: &str) -> Option<&'stati
 mod tests {
     use super::*;
 
-    fn words(program: &str, status: i32, printed: &str) -> String {
-        why(&[program.to_owned()], status, printed).unwrap_or_default().to_owned()
+    fn explanation(program: &str, status: i32, output: &str) -> String {
+        explain(&[program.to_owned()], status, output).unwrap_or_default().to_owned()
     }
 
     #[test]
-    fn a_failed_download_says_what_to_do() {
-        assert!(words("curl", 22, "curl: (22) The requested URL returned error: 404").contains("archive not found"));
-        assert!(words("curl", 22, "curl: (22) The requested URL returned error: 503").contains("refused"));
-        assert!(words("curl", 18, "").contains("interrupted"));
-        assert!(words("curl", 23, "curl: (23) Failed writing body").contains("free some space"));
+    fn explains_download_failures() {
+        assert!(
+            explanation("curl", 22, "curl: (22) The requested URL returned error: 404").contains("archive not found")
+        );
+        assert!(explanation("curl", 22, "curl: (22) The requested URL returned error: 503").contains("refused"));
+        assert!(explanation("curl", 18, "").contains("interrupted"));
+        assert!(explanation("curl", 23, "curl: (23) Failed writing body").contains("free some space"));
     }
 
     #[test]
-    fn a_package_that_is_gone_and_a_lock_are_told_apart() {
-        let gone = "E: Version '3.5.16-4' for 'etcd-server' was not found";
-        assert!(words("apt-get", 100, gone).contains("review the plan again"));
-        assert!(words("dnf", 1, "Error: Unable to find a match: etcd-3.5.16-1").contains("review the plan again"));
-        assert!(words("apt-get", 100, "E: Could not get lock /var/lib/dpkg/lock-frontend.").contains("retry"));
+    fn distinguishes_a_missing_package_from_a_held_lock() {
+        let not_found = "E: Version '3.5.16-4' for 'etcd-server' was not found";
+        assert!(explanation("apt-get", 100, not_found).contains("review the plan again"));
+        assert!(
+            explanation("dnf", 1, "Error: Unable to find a match: etcd-3.5.16-1").contains("review the plan again")
+        );
+        assert!(explanation("apt-get", 100, "E: Could not get lock /var/lib/dpkg/lock-frontend.").contains("retry"));
     }
 
     #[test]
-    fn a_full_disk_is_named_whatever_met_it() {
-        assert!(words("tar", 2, "tar: etcd: Cannot write: No space left on device").contains("disk is full"));
-        assert_eq!(words("tar", 2, "tar: not a gzip"), "");
-        assert_eq!(why(&[], 1, ""), None);
+    fn explains_a_full_disk_for_any_command() {
+        assert!(explanation("tar", 2, "tar: etcd: Cannot write: No space left on device").contains("disk is full"));
+        assert_eq!(explanation("tar", 2, "tar: not a gzip"), "");
+        assert_eq!(explain(&[], 1, ""), None);
     }
 }

@@ -9,51 +9,51 @@ mod tally;
 
 use super::StepExecutor;
 use crate::{
-    effect::{ClusterTarget, FileOf, KeysCall, Place},
+    effect::{ClusterTarget, KeyFileRef, KeysCall, LaneLocation},
     error::OperationError,
 };
-use batch::{How, Putting};
-use file::{Cursor, NewFile};
+use batch::{BatchAction, PutOptions};
+use file::{KeyFileReader, KeyFileWriter};
 use quorate_domain::{
     KeyFileId,
     keys::{ImportMode, Key},
-    operation::thousands,
+    operation::format_thousands,
 };
-use quorate_etcd::{Change, MemberClient, Write};
-use quorate_keys::{Reader, bulk, files::Record};
+use quorate_etcd::{GuardedTxn, MemberClient, Write};
+use quorate_keys::{RangeReader, bulk, files::KeyRecord};
 use std::{collections::BTreeMap, time::Duration};
 use tally::Tally;
 
 /// How long etcd may take for a page or a batch.
-const ANSWER: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Why work on keys ends before it is done.
-enum Halt {
+enum BulkError {
     /// It cannot be done; in words.
     Failed(String),
     /// Somebody asked for it.
     Cancelled,
 }
 
-impl From<String> for Halt {
-    fn from(why: String) -> Self {
-        Self::Failed(why)
+impl From<String> for BulkError {
+    fn from(reason: String) -> Self {
+        Self::Failed(reason)
     }
 }
 
-impl From<Halt> for OperationError {
-    fn from(halt: Halt) -> Self {
-        match halt {
-            Halt::Failed(why) => Self::Verify(why),
-            Halt::Cancelled => Self::Cancelled,
+impl From<BulkError> for OperationError {
+    fn from(error: BulkError) -> Self {
+        match error {
+            BulkError::Failed(reason) => Self::Verify(reason),
+            BulkError::Cancelled => Self::Cancelled,
         }
     }
 }
 
 /// One step's work on the keys of a cluster.
-struct Work<'a> {
+struct BulkRun<'a> {
     executor: &'a StepExecutor,
-    place: &'a Place,
+    location: &'a LaneLocation,
     cluster: &'a ClusterTarget,
     client: Option<MemberClient>,
     tally: Tally,
@@ -66,137 +66,142 @@ impl StepExecutor {
     /// A file is not kept any more, etcd refuses, or no member answers for long; `Cancelled` between two batches.
     pub(super) async fn keys_call(
         &self,
-        place: &Place,
+        location: &LaneLocation,
         cluster: &ClusterTarget,
         call: &KeysCall,
     ) -> Result<(), OperationError> {
-        let mut work = Work { executor: self, place, cluster, client: None, tally: Tally::default() };
+        let mut run = BulkRun { executor: self, location, cluster, client: None, tally: Tally::default() };
         match call {
-            KeysCall::Take { prefix, renamed, revision, into, why } => {
-                work.take(prefix, renamed.as_ref(), revision.0, into, why).await
+            KeysCall::Export { prefix, renamed, revision, into, purpose } => {
+                run.export(prefix, renamed.as_ref(), revision.0, into, purpose).await
             }
-            KeysCall::Keep { file, why } => work.keep(file, why).await,
+            KeysCall::BackUp { file, purpose } => run.back_up(file, purpose).await,
             KeysCall::Put { file, mode, revision } => {
                 let revision = revision.map(|revision| revision.0);
-                work.put(file, Putting { mode: *mode, revision, leases: false }).await
+                run.put(file, PutOptions { mode: *mode, revision, restore_leases: false }).await
             }
             KeysCall::Restore => {
-                work.put(&FileOf::Before, Putting { mode: ImportMode::Skip, revision: None, leases: true }).await
+                run.put(
+                    &KeyFileRef::Backup,
+                    PutOptions { mode: ImportMode::Skip, revision: None, restore_leases: true },
+                )
+                .await
             }
-            KeysCall::PutBack { file } => work.put_back(file).await,
-            KeysCall::Delete { .. } => work.delete().await,
+            KeysCall::UndoPut { file } => run.undo_put(file).await,
+            KeysCall::Delete { .. } => run.delete().await,
         }
         .map_err(OperationError::from)
     }
 }
 
-impl Work<'_> {
-    fn id(&self, file: &FileOf) -> Result<KeyFileId, String> {
+impl BulkRun<'_> {
+    fn file_id(&self, file: &KeyFileRef) -> Result<KeyFileId, String> {
         file.id(&self.executor.task.operation)
     }
 
-    async fn take(
+    async fn export(
         &mut self,
         prefix: &Key,
         renamed: Option<&Key>,
         revision: u64,
-        into: &FileOf,
-        why: &str,
-    ) -> Result<(), Halt> {
-        let Some(mut file) = self.begin(into, why).await? else { return Ok(()) };
-        let mut reader = Reader::new(vec![(prefix.0.clone(), prefix.end().map(|end| end.0))], Some(revision), false);
+        into: &KeyFileRef,
+        purpose: &str,
+    ) -> Result<(), BulkError> {
+        let Some(mut file) = self.create_file(into, purpose).await? else { return Ok(()) };
+        let mut reader =
+            RangeReader::new(vec![(prefix.0.clone(), prefix.prefix_end().map(|end| end.0))], Some(revision), false);
         // Of what is kept to be deleted, only what is as it was then goes.
-        let unchanged = *into == FileOf::Before;
+        let only_unchanged = *into == KeyFileRef::Backup;
         while !reader.is_done() {
-            self.go_on().await?;
-            let page = self.page(&mut reader, unchanged).await?;
-            reader.took(&page);
-            self.tally.of = self.tally.of.max(page.count);
+            self.check_cancelled().await?;
+            let page = self.next_page(&mut reader, only_unchanged).await?;
+            reader.advance(&page);
+            self.tally.total = self.tally.total.max(page.count);
             for pair in page.pairs {
                 if bulk::changed_after(&pair, revision) {
                     continue;
                 }
-                file.record(bulk::renamed(pair, prefix, renamed)).await?;
-                self.tally.done += 1;
+                file.append(bulk::record_with_prefix(pair, prefix, renamed)).await?;
+                self.tally.applied += 1;
             }
-            self.progress("saved");
+            self.report_progress("saved");
         }
-        Ok(self.end(file).await?)
+        Ok(self.finish_file(file).await?)
     }
 
-    async fn keep(&mut self, of: &FileOf, why: &str) -> Result<(), Halt> {
-        let Some(mut file) = self.begin(&FileOf::Before, why).await? else { return Ok(()) };
-        let mut records = self.cursor(of).await?;
-        while let Some(batch) = records.batch().await? {
-            self.go_on().await?;
-            let there = self.found(&batch).await?;
+    async fn back_up(&mut self, source: &KeyFileRef, purpose: &str) -> Result<(), BulkError> {
+        let Some(mut file) = self.create_file(&KeyFileRef::Backup, purpose).await? else { return Ok(()) };
+        let mut records = self.open_file(source).await?;
+        while let Some(batch) = records.next_batch().await? {
+            self.check_cancelled().await?;
+            let existing = self.read_existing(&batch).await?;
             for record in &batch {
-                if let Some(pair) = there.get(record.key.as_bytes()) {
-                    file.record(Record::from(pair.clone())).await?;
+                if let Some(pair) = existing.get(record.key.as_bytes()) {
+                    file.append(KeyRecord::from(pair.clone())).await?;
                 }
             }
-            self.tally.done += batch.len() as u64;
-            self.progress("checked");
+            self.tally.applied += batch.len() as u64;
+            self.report_progress("checked");
         }
-        Ok(self.end(file).await?)
+        Ok(self.finish_file(file).await?)
     }
 
-    async fn put(&mut self, of: &FileOf, how: Putting) -> Result<(), Halt> {
-        let mut records = self.cursor(of).await?;
-        let left = if how.leases { "skipped (key exists or lease expired)" } else { "skipped" };
-        let how = How::Put(how);
-        while let Some(batch) = records.batch().await? {
-            self.go_on().await?;
-            self.change(&batch, &how).await?;
-            self.progress("written");
+    async fn put(&mut self, source: &KeyFileRef, options: PutOptions) -> Result<(), BulkError> {
+        let mut records = self.open_file(source).await?;
+        let skipped_label = if options.restore_leases { "skipped (key exists or lease expired)" } else { "skipped" };
+        let options = BatchAction::Put(options);
+        while let Some(batch) = records.next_batch().await? {
+            self.check_cancelled().await?;
+            self.apply_batch(&batch, &options).await?;
+            self.report_progress("written");
         }
-        self.say_end("written", "already up to date", left);
+        self.print_summary("written", "already up to date", skipped_label);
         Ok(())
     }
 
-    async fn put_back(&mut self, of: &FileOf) -> Result<(), Halt> {
-        let mut records = self.cursor(of).await?;
+    async fn undo_put(&mut self, source: &KeyFileRef) -> Result<(), BulkError> {
+        let mut records = self.open_file(source).await?;
         // Nothing was put before all of this was kept.
-        let Some(mut before) = self.cursor_of(&FileOf::Before).await? else { return Ok(()) };
-        while let Some(batch) = records.batch().await? {
-            self.go_on().await?;
-            let mut then = Vec::with_capacity(batch.len());
+        let Some(mut backup) = self.open_if_stored(&KeyFileRef::Backup).await? else { return Ok(()) };
+        while let Some(batch) = records.next_batch().await? {
+            self.check_cancelled().await?;
+            let mut previous = Vec::with_capacity(batch.len());
             for record in &batch {
-                then.push(before.take(&record.key).await?);
+                previous.push(backup.next_if_key(&record.key).await?);
             }
-            self.change(&batch, &How::Back(&then)).await?;
-            self.progress("restored");
+            self.apply_batch(&batch, &BatchAction::RollBack(&previous)).await?;
+            self.report_progress("restored");
         }
-        self.say_end("restored", "already restored", "skipped (changed in the meantime)");
+        self.print_summary("restored", "already restored", "skipped (changed in the meantime)");
         Ok(())
     }
 
-    async fn delete(&mut self) -> Result<(), Halt> {
-        let mut records = self.cursor(&FileOf::Before).await?;
-        while let Some(batch) = records.batch().await? {
-            self.go_on().await?;
+    async fn delete(&mut self) -> Result<(), BulkError> {
+        let mut records = self.open_file(&KeyFileRef::Backup).await?;
+        while let Some(batch) = records.next_batch().await? {
+            self.check_cancelled().await?;
             // What is there is asked only once the guards did not hold: then the answer says it.
-            let mut wanted: Vec<(Vec<u8>, i64)> = batch.iter().map(seen).collect();
-            let mut tried = 0;
-            while !wanted.is_empty() {
-                let writes = wanted.iter().map(|(key, _)| Write::Delete { key: key.clone() }).collect();
-                let change = Change { seen: wanted.clone(), writes };
-                tried += 1;
-                match self.try_change(&change, tried).await? {
-                    Some(changed) if changed.done => {
-                        self.tally.done += wanted.len() as u64;
+            let mut pending: Vec<(Vec<u8>, i64)> = batch.iter().map(expected_revision).collect();
+            let mut attempt = 0;
+            while !pending.is_empty() {
+                let writes = pending.iter().map(|(key, _)| Write::Delete { key: key.clone() }).collect();
+                let change = GuardedTxn { guards: pending.clone(), writes };
+                attempt += 1;
+                match self.try_change(&change, attempt).await? {
+                    Some(changed) if changed.succeeded => {
+                        self.tally.applied += pending.len() as u64;
                         break;
                     }
                     Some(changed) => {
-                        let found: BTreeMap<&[u8], i64> =
-                            changed.found.iter().map(|pair| (pair.key.as_slice(), pair.mod_revision)).collect();
-                        wanted.retain(|(key, seen)| match found.get(key.as_slice()) {
+                        let current: BTreeMap<&[u8], i64> =
+                            changed.current.iter().map(|pair| (pair.key.as_slice(), pair.mod_revision)).collect();
+                        pending.retain(|(key, expected)| match current.get(key.as_slice()) {
                             None => {
-                                self.tally.already += 1;
+                                self.tally.unchanged += 1;
                                 false
                             }
-                            Some(now) if now != seen => {
-                                self.tally.left += 1;
+                            Some(actual) if actual != expected => {
+                                self.tally.skipped += 1;
                                 false
                             }
                             Some(_) => true,
@@ -205,61 +210,61 @@ impl Work<'_> {
                     None => {}
                 }
             }
-            self.progress("deleted");
+            self.report_progress("deleted");
         }
-        self.say_end("deleted", "already deleted", "skipped (changed in the meantime)");
+        self.print_summary("deleted", "already deleted", "skipped (changed in the meantime)");
         Ok(())
     }
 
-    async fn cursor_of(&mut self, file: &FileOf) -> Result<Option<Cursor>, String> {
-        let id = self.id(file)?;
-        Cursor::open(&self.executor.planner.inventory, &id).await
+    async fn open_if_stored(&mut self, file: &KeyFileRef) -> Result<Option<KeyFileReader>, String> {
+        let id = self.file_id(file)?;
+        KeyFileReader::open(&self.executor.planner.inventory, &id).await
     }
 
-    async fn cursor(&mut self, file: &FileOf) -> Result<Cursor, String> {
-        let cursor = self.cursor_of(file).await?;
+    async fn open_file(&mut self, file: &KeyFileRef) -> Result<KeyFileReader, String> {
+        let cursor = self.open_if_stored(file).await?;
         let cursor = cursor.ok_or_else(|| {
-            format!("cannot read {}: the file is no longer available. Create a new plan", file.words())
+            format!("cannot read {}: the file is no longer available. Create a new plan", file.label())
         })?;
-        self.tally.of = cursor.keys();
+        self.tally.total = cursor.key_count();
         Ok(cursor)
     }
 
     /// A new file; none when an earlier try kept it whole.
-    async fn begin(&mut self, file: &FileOf, why: &str) -> Result<Option<NewFile>, String> {
-        let (id, task) = (self.id(file)?, &self.executor.task);
+    async fn create_file(&mut self, file: &KeyFileRef, purpose: &str) -> Result<Option<KeyFileWriter>, String> {
+        let (id, task) = (self.file_id(file)?, &self.executor.task);
         let inventory = &self.executor.planner.inventory;
         if inventory.key_file(&id).await?.is_some() {
-            self.executor.say(self.place, format!("already saved as {id}"));
+            self.executor.print(self.location, format!("already saved as {id}"));
             return Ok(None);
         }
         let cluster = task.cluster.as_ref().ok_or("the operation has no cluster ID")?;
-        inventory.begin_key_file(&id, cluster, &task.operation, &format!("{why} {}", task.operation)).await?;
-        NewFile::new(inventory, id).map(Some)
+        inventory.start_key_file(&id, cluster, &task.operation, &format!("{purpose} {}", task.operation)).await?;
+        KeyFileWriter::new(inventory, id).map(Some)
     }
 
-    async fn end(&mut self, file: NewFile) -> Result<(), String> {
-        let (id, keys) = file.end().await?;
-        let kept = if keys == 1 { "1 key".to_owned() } else { format!("{} keys", thousands(keys)) };
-        self.executor.say(self.place, format!("saved {kept} as {id}"));
+    async fn finish_file(&mut self, file: KeyFileWriter) -> Result<(), String> {
+        let (id, keys) = file.finish().await?;
+        let count = if keys == 1 { "1 key".to_owned() } else { format!("{} keys", format_thousands(keys)) };
+        self.executor.print(self.location, format!("saved {count} as {id}"));
         Ok(())
     }
 }
 
-fn seen(record: &Record) -> (Vec<u8>, i64) {
-    let seen = record.mod_revision.and_then(|revision| i64::try_from(revision.0).ok()).unwrap_or(-1);
-    (record.key.0.clone(), seen)
+fn expected_revision(record: &KeyRecord) -> (Vec<u8>, i64) {
+    let mod_revision = record.mod_revision.and_then(|revision| i64::try_from(revision.0).ok()).unwrap_or(-1);
+    (record.key.0.clone(), mod_revision)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::wide::Wide;
+    use quorate_domain::json_u64::JsonU64;
 
     #[test]
-    fn a_record_without_revision_is_never_taken_for_the_key_that_is_there() {
-        let record = |mod_revision| Record { key: Key::raw("a"), mod_revision, ..Record::default() };
-        assert_eq!(seen(&record(None)).1, -1);
-        assert_eq!(seen(&record(Some(Wide(7)))).1, 7);
+    fn record_without_a_revision_matches_no_existing_key() {
+        let record = |mod_revision| KeyRecord { key: Key::raw("a"), mod_revision, ..KeyRecord::default() };
+        assert_eq!(expected_revision(&record(None)).1, -1);
+        assert_eq!(expected_revision(&record(Some(JsonU64(7)))).1, 7);
     }
 }

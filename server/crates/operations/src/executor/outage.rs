@@ -1,8 +1,8 @@
 //! Lets a step continue by itself after a host or member was briefly unavailable, as during a reboot.
 
-use super::{StepExecutor, TRIES, pause_after};
+use super::{MIN_ATTEMPTS, StepExecutor, retry_delay};
 use crate::{
-    effect::{Condition, Effect, Place},
+    effect::{Condition, Effect, LaneLocation},
     error::OperationError,
 };
 use tokio::time::{Instant, sleep};
@@ -22,13 +22,13 @@ impl StepExecutor {
     /// `error` if the outage has lasted too long; `Cancelled` if the user cancelled the operation.
     pub(super) async fn before_retry(
         &self,
-        place: &Place,
+        location: &LaneLocation,
         outage: &mut Outage,
         error: OperationError,
     ) -> Result<(), OperationError> {
         let since = *outage.since.get_or_insert_with(Instant::now);
         outage.attempts += 1;
-        if outage.attempts >= TRIES {
+        if outage.attempts >= MIN_ATTEMPTS {
             if since.elapsed() >= self.planner.inventory.reboot_wait() {
                 return Err(error);
             }
@@ -38,24 +38,24 @@ impl StepExecutor {
         }
         let line = format!("{error}; retrying");
         if line != outage.reported {
-            self.say(place, line.clone());
+            self.print(location, line.clone());
             outage.reported = line;
         }
-        sleep(pause_after(outage.attempts.min(TRIES - 1))).await;
+        sleep(retry_delay(outage.attempts.min(MIN_ATTEMPTS - 1))).await;
         Ok(())
     }
 
     /// Runs one effect, and repeats it while it fails only because a member is down.
     pub(super) async fn effect_with_retries(
         &self,
-        place: &Place,
+        location: &LaneLocation,
         effect: &Effect,
-        number: usize,
+        action_index: usize,
     ) -> Result<(), OperationError> {
         let mut outage = Outage::default();
         loop {
-            match self.effect(place, effect, number).await {
-                Err(error @ OperationError::MemberDown(_)) => self.before_retry(place, &mut outage, error).await?,
+            match self.run_effect(location, effect, action_index).await {
+                Err(error @ OperationError::MemberDown(_)) => self.before_retry(location, &mut outage, error).await?,
                 result => return result,
             }
         }
@@ -64,16 +64,16 @@ impl StepExecutor {
     /// Fails with `otherwise` unless `condition` holds.
     pub(super) async fn guard(
         &self,
-        place: &Place,
+        location: &LaneLocation,
         condition: &Condition,
         otherwise: &str,
     ) -> Result<(), OperationError> {
-        let Err(why) = self.holds(place, condition).await? else { return Ok(()) };
-        let message = format!("{}: {otherwise}", place.name());
+        let Err(reason) = self.evaluate(location, condition).await? else { return Ok(()) };
+        let message = format!("{}: {otherwise}", location.name());
         if matches!(condition, Condition::CanStop { .. } | Condition::MembersAgree { .. }) {
-            return Err(OperationError::MemberDown(format!("{message} ({why})")));
+            return Err(OperationError::MemberDown(format!("{message} ({reason})")));
         }
-        self.say(place, why);
+        self.print(location, reason);
         Err(OperationError::Verify(message))
     }
 }

@@ -2,7 +2,7 @@
 
 use super::StepExecutor;
 use crate::{
-    effect::{PkiWork, Place},
+    effect::{LaneLocation, PkiWork},
     error::OperationError,
 };
 use quorate_pki::KeyPair;
@@ -30,26 +30,29 @@ if command -v restorecon >/dev/null 2>&1; then restorecon -- "$1" "$2"; fi
 "#;
 
 impl StepExecutor {
-    pub(super) async fn pki_work(&self, place: &Place, work: &PkiWork) -> Result<(), OperationError> {
+    pub(super) async fn pki_work(&self, location: &LaneLocation, work: &PkiWork) -> Result<(), OperationError> {
         let (Some(store), Some(cluster)) = (self.planner.inventory.certificate_store(), &self.task.cluster) else {
             return Err(OperationError::Verify("the operation has no cluster with certificates".into()));
         };
-        self.say(place, work.summary());
+        self.print(location, work.summary());
         match work {
             PkiWork::WriteCertificate { issuer, common_name, names, certificate, key, owner, group } => {
                 let pair = store.member_certificate(cluster, issuer, common_name, names).await;
                 let command = write_pair(&pair.map_err(OperationError::Verify)?, [key, certificate, owner, group]);
-                let (name, host) = self.host(place).await?;
+                let (name, host) = self.connect_host(location).await?;
                 let output = host.run(command).await.map_err(|source| OperationError::Host { host: name, source })?;
                 if output.success() {
                     return Ok(());
                 }
-                let why = host.redact(String::from_utf8_lossy(&output.stderr).trim().to_owned());
-                Err(OperationError::Verify(format!("{}: cannot write {certificate} and {key}: {why}", place.name())))
+                let reason = host.redact(String::from_utf8_lossy(&output.stderr).trim().to_owned());
+                Err(OperationError::Verify(format!(
+                    "{}: cannot write {certificate} and {key}: {reason}",
+                    location.name()
+                )))
             }
-            PkiWork::WriteTrust { cas, also, path, owner, group } => {
+            PkiWork::WriteTrust { cas, extra_pem: also, path, owner, group } => {
                 let pem = store.trust(cluster, cas, also).await.map_err(OperationError::Verify)?;
-                let (name, host) = self.host(place).await?;
+                let (name, host) = self.connect_host(location).await?;
                 let file = PutFile { path, owner, group, mode: 0o644, content: pem.as_bytes() };
                 host.put_file(&file).await.map_err(|source| OperationError::Host { host: name, source })
             }

@@ -3,12 +3,12 @@
 
 use super::StepExecutor;
 use crate::{
-    effect::{ClusterTarget, Place, SnapshotRef, SnapshotWork},
+    effect::{ClusterTarget, LaneLocation, SnapshotRef, SnapshotWork},
     error::OperationError,
-    steps::restore::carry_seconds_for,
+    steps::restore::transfer_seconds,
 };
-use quorate_domain::{snapshots::Content, wide::Wide, words::counted};
-use quorate_remote::{Command, PushTo};
+use quorate_domain::{json_u64::JsonU64, plural::pluralize, snapshots::ContentSummary};
+use quorate_remote::{Command, FileDestination};
 use sha2::{Digest, Sha256};
 use std::{
     io::{self, ErrorKind, Write as _},
@@ -18,17 +18,21 @@ use std::{
 use tokio::sync::Mutex;
 
 /// Lanes of a step ask at once; the first one fetches, the others find it.
-static FETCHING: Mutex<()> = Mutex::const_new(());
+static FETCH_LOCK: Mutex<()> = Mutex::const_new(());
 
 /// Left free on the console's disk, where its own database lies.
-const SLACK: u64 = 64 << 20;
+const RESERVED_BYTES: u64 = 64 << 20;
 
 impl StepExecutor {
     /// Carries out `work` at `place`.
     ///
     /// # Errors
     /// In words: the vault, a host, or a digest that is not right.
-    pub(super) async fn snapshot_work(&self, place: &Place, work: &SnapshotWork) -> Result<(), OperationError> {
+    pub(super) async fn snapshot_work(
+        &self,
+        location: &LaneLocation,
+        work: &SnapshotWork,
+    ) -> Result<(), OperationError> {
         match work {
             SnapshotWork::Save { member, .. } => {
                 let id = self
@@ -37,34 +41,39 @@ impl StepExecutor {
                     .as_ref()
                     .ok_or_else(|| OperationError::Verify("the operation has no cluster ID".into()))?;
                 let saved = self.planner.inventory.save_snapshot(&self.task.operation, id, member).await;
-                let saved = saved.map_err(|why| OperationError::Verify(format!("{member}: {why}")))?;
-                self.say(place, format!("{member}: saved {} to backup storage ({} bytes)", saved.name, saved.bytes));
+                let saved = saved.map_err(|reason| OperationError::Verify(format!("{member}: {reason}")))?;
+                self.print(
+                    location,
+                    format!("{member}: saved {} to backup storage ({} bytes)", saved.name, saved.bytes),
+                );
                 Ok(())
             }
             SnapshotWork::Fetch(snapshot) => self.fetch(snapshot).await.map(drop),
-            SnapshotWork::Bring { snapshot, path } => {
+            SnapshotWork::Upload { snapshot, path } => {
                 let local = self.fetch(snapshot).await?;
-                let (name, host) = self.host(place).await?;
-                let to = PushTo { path, owner: "root", group: "root", mode: 0o600 };
-                let deadline = super::seconds(carry_seconds_for(snapshot.bytes.0));
-                let pushed = host.push_file(&local, &to, deadline, &mut |_| {}).await;
+                let (name, host) = self.connect_host(location).await?;
+                let destination = FileDestination { path, owner: "root", group: "root", mode: 0o600 };
+                let deadline = super::seconds(transfer_seconds(snapshot.bytes.0));
+                let pushed = host.push_file(&local, &destination, deadline, &mut |_| {}).await;
                 pushed.map_err(|source| OperationError::Host { host: name, source })?;
-                self.say(place, format!("uploaded {} to {path}", snapshot.name));
+                self.print(location, format!("uploaded {} to {path}", snapshot.name));
                 Ok(())
             }
-            SnapshotWork::Carry { from, from_name, source, path, deadline_seconds } => {
-                let from = Place::Host { id: from.clone(), name: from_name.clone() };
-                let local = self.planner.inventory.vault_scratch().join(format!(
+            SnapshotWork::CopyFromHost { from, from_name, source, path, deadline_seconds } => {
+                let from = LaneLocation::Host { id: from.clone(), name: from_name.clone() };
+                let local = self.planner.inventory.vault_scratch_dir().join(format!(
                     "{}-{}.part",
                     self.task.operation,
-                    place.name()
+                    location.name()
                 ));
-                let carried = self.carry(&from, source, place, path, &local, super::seconds(*deadline_seconds)).await;
+                let result = self
+                    .copy_between_hosts(&from, source, location, path, &local, super::seconds(*deadline_seconds))
+                    .await;
                 // What is left of a try that failed would only be written over.
                 let _ = tokio::fs::remove_file(&local).await;
-                carried
+                result
             }
-            SnapshotWork::Release(snapshot) => match tokio::fs::remove_file(self.fetched(snapshot)).await {
+            SnapshotWork::Release(snapshot) => match tokio::fs::remove_file(self.fetched_path(snapshot)).await {
                 Err(error) if error.kind() != ErrorKind::NotFound => Err(OperationError::Verify(format!(
                     "Cannot delete the console's temporary copy of the snapshot: {error}"
                 ))),
@@ -74,97 +83,100 @@ impl StepExecutor {
     }
 
     /// Brings a file of one host to another; held against the first one's own checksum on the way.
-    async fn carry(
+    async fn copy_between_hosts(
         &self,
-        from: &Place,
+        from: &LaneLocation,
         source: &str,
-        place: &Place,
+        location: &LaneLocation,
         path: &str,
         local: &Path,
         deadline: Duration,
     ) -> Result<(), OperationError> {
-        let (from_name, from) = self.host(from).await?;
-        let (name, host) = self.host(place).await?;
-        let wrap = |source| OperationError::Host { host: from_name.clone(), source };
-        let sum =
-            from.run_ok(Command::new(["sha256sum", "--", source]).root().deadline(deadline)).await.map_err(wrap)?;
-        let here =
+        let (from_name, from) = self.connect_host(from).await?;
+        let (name, host) = self.connect_host(location).await?;
+        let source_error = |source| OperationError::Host { host: from_name.clone(), source };
+        let checksum = from
+            .run_ok(Command::new(["sha256sum", "--", source]).root().deadline(deadline))
+            .await
+            .map_err(source_error)?;
+        let local_error =
             |error| OperationError::Verify(format!("Cannot store the file on the console for the transfer: {error}"));
-        let size = from.run_ok(Command::new(["stat", "-c", "%s", "--", source]).root()).await.map_err(wrap)?;
-        let scratch = self.planner.inventory.vault_scratch();
+        let size = from.run_ok(Command::new(["stat", "-c", "%s", "--", source]).root()).await.map_err(source_error)?;
+        let scratch = self.planner.inventory.vault_scratch_dir();
         let unreadable = |_| OperationError::Verify(format!("{from_name}: stat printed no size for {source}"));
-        room_for(&scratch, size.text().trim().parse().map_err(unreadable)?).map_err(here)?;
-        let mut file = std::io::BufWriter::new(std::fs::File::create(local).map_err(here)?);
-        let (mut digest, mut failed) = (Sha256::new(), None);
-        let mut hear = |bytes: &[u8]| {
+        ensure_free_space(&scratch, size.text().trim().parse().map_err(unreadable)?).map_err(local_error)?;
+        let mut file = std::io::BufWriter::new(std::fs::File::create(local).map_err(local_error)?);
+        let (mut digest, mut write_error) = (Sha256::new(), None);
+        let mut on_output = |bytes: &[u8]| {
             digest.update(bytes);
-            if failed.is_none() {
+            if write_error.is_none() {
                 // Others write there too, and other hosts may be carried to at the same time.
-                failed = file.write_all(bytes).and_then(|()| room_for(&scratch, 0)).err();
+                write_error = file.write_all(bytes).and_then(|()| ensure_free_space(&scratch, 0)).err();
             }
         };
         let read = Command::new(["cat", "--", source]).root().deadline(deadline);
-        from.run_streaming(read, &mut hear).await.map_err(wrap)?;
-        if let Some(error) = failed.or(file.flush().err()) {
-            return Err(here(error));
+        from.run_streaming(read, &mut on_output).await.map_err(source_error)?;
+        if let Some(error) = write_error.or(file.flush().err()) {
+            return Err(local_error(error));
         }
-        if !sum.text().starts_with(&hex::encode(digest.finalize())) {
+        if !checksum.text().starts_with(&hex::encode(digest.finalize())) {
             return Err(OperationError::Verify(format!(
                 "Checksum mismatch after copying {source} from {from_name}. Retry the step"
             )));
         }
-        let to = PushTo { path, owner: "root", group: "root", mode: 0o600 };
-        let pushed = host.push_file(local, &to, deadline, &mut |_| {}).await;
+        let destination = FileDestination { path, owner: "root", group: "root", mode: 0o600 };
+        let pushed = host.push_file(local, &destination, deadline, &mut |_| {}).await;
         pushed.map_err(|source| OperationError::Host { host: name, source })?;
-        self.say(place, format!("copied {source} from {from_name} to {path}"));
+        self.print(location, format!("copied {source} from {from_name} to {path}"));
         Ok(())
     }
 
-    fn fetched(&self, snapshot: &SnapshotRef) -> PathBuf {
-        self.planner.inventory.vault_scratch().join(format!("{}-{}.db", self.task.operation, snapshot.id))
+    fn fetched_path(&self, snapshot: &SnapshotRef) -> PathBuf {
+        self.planner.inventory.vault_scratch_dir().join(format!("{}-{}.db", self.task.operation, snapshot.id))
     }
 
     async fn fetch(&self, snapshot: &SnapshotRef) -> Result<PathBuf, OperationError> {
-        let path = self.fetched(snapshot);
-        let _one = FETCHING.lock().await;
+        let path = self.fetched_path(snapshot);
+        let _guard = FETCH_LOCK.lock().await;
         let fetched = self.planner.inventory.fetch_snapshot(&snapshot.id, &path).await;
         fetched.map_err(OperationError::Verify)?;
         Ok(path)
     }
 
     /// Whether a member had, at `revision`, what a snapshot had; the error says what differs.
-    pub(super) async fn content_is(
+    pub(super) async fn check_content(
         &self,
         cluster: &ClusterTarget,
         member: &str,
-        wanted: &Content,
-        revision: Option<Wide>,
+        expected: &ContentSummary,
+        revision: Option<JsonU64>,
     ) -> Result<(), String> {
-        let found = self.planner.inventory.content(cluster, member, revision).await;
-        let found = found.map_err(|why| format!("{member}: {why}"))?;
-        differs(&found, wanted).map_or(Ok(()), |why| Err(format!("{member} {why}")))
+        let actual = self.planner.inventory.scan_content(cluster, member, revision).await;
+        let actual = actual.map_err(|reason| format!("{member}: {reason}"))?;
+        describe_difference(&actual, expected).map_or(Ok(()), |reason| Err(format!("{member} {reason}")))
     }
 }
 
 /// Refuses what would not leave enough of the disk below `folder`.
-fn room_for(folder: &Path, bytes: u64) -> io::Result<()> {
-    let disk = nix::sys::statvfs::statvfs(folder)?;
+fn ensure_free_space(dir: &Path, bytes: u64) -> io::Result<()> {
+    let disk = nix::sys::statvfs::statvfs(dir)?;
     let free = disk.fragment_size().saturating_mul(disk.blocks_available());
-    let needed = bytes.saturating_add(SLACK);
+    let needed = bytes.saturating_add(RESERVED_BYTES);
     if free >= needed {
         return Ok(());
     }
-    let (free, needed, at) = (free >> 20, needed >> 20, folder.display());
-    let why = format!("not enough space in {at}: {free} MiB free, {needed} MiB required. Free some space, then retry");
-    Err(io::Error::other(why))
+    let (free, needed, path) = (free >> 20, needed >> 20, dir.display());
+    let message =
+        format!("not enough space in {path}: {free} MiB free, {needed} MiB required. Free some space, then retry");
+    Err(io::Error::other(message))
 }
 
-fn differs(found: &Content, wanted: &Content) -> Option<String> {
-    if found.keys != wanted.keys {
-        return Some(format!("has {}, but the snapshot has {}", counted(found.keys.0, "live key"), wanted.keys));
+fn describe_difference(actual: &ContentSummary, expected: &ContentSummary) -> Option<String> {
+    if actual.keys != expected.keys {
+        return Some(format!("has {}, but the snapshot has {}", pluralize(actual.keys.0, "live key"), expected.keys));
     }
-    (found.digest != wanted.digest)
-        .then(|| format!("has {} like the snapshot, but the content differs", counted(found.keys.0, "live key")))
+    (actual.digest != expected.digest)
+        .then(|| format!("has {} like the snapshot, but the content differs", pluralize(actual.keys.0, "live key")))
 }
 
 #[cfg(test)]
@@ -172,20 +184,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_consoles_disk_does_not_take_is_refused_before_it_is_carried() {
+    fn rejects_a_transfer_that_exceeds_the_free_disk_space() {
         let dir = tempfile::tempdir().expect("a directory");
-        let full = room_for(dir.path(), u64::MAX).expect_err("more than any disk has").to_string();
-        assert!(full.contains("Free some space") && full.contains(&dir.path().display().to_string()), "{full}");
+        let error = ensure_free_space(dir.path(), u64::MAX).expect_err("more than any disk has").to_string();
+        assert!(error.contains("Free some space") && error.contains(&dir.path().display().to_string()), "{error}");
     }
 
     #[test]
-    fn a_difference_is_named_by_what_a_person_can_look_at() {
-        let content = |keys, digest: &str| Content { keys: Wide(keys), digest: digest.into() };
-        assert_eq!(differs(&content(3, "a"), &content(3, "a")), None);
+    fn describes_key_count_and_digest_differences() {
+        let content = |keys, digest: &str| ContentSummary { keys: JsonU64(keys), digest: digest.into() };
+        assert_eq!(describe_difference(&content(3, "a"), &content(3, "a")), None);
         assert_eq!(
-            differs(&content(2, "b"), &content(3, "a")).as_deref(),
+            describe_difference(&content(2, "b"), &content(3, "a")).as_deref(),
             Some("has 2 live keys, but the snapshot has 3")
         );
-        assert!(differs(&content(3, "b"), &content(3, "a")).is_some_and(|why| why.contains("the content differs")));
+        assert!(
+            describe_difference(&content(3, "b"), &content(3, "a"))
+                .is_some_and(|reason| reason.contains("the content differs"))
+        );
     }
 }

@@ -2,40 +2,40 @@
 
 use super::StepExecutor;
 use crate::{
-    effect::{ClusterTarget, MemberTarget, Place, SpaceCall},
+    effect::{ClusterTarget, LaneLocation, MemberTarget, SpaceCall},
     error::OperationError,
     membership::alarms,
     space,
-    steps::restore::seconds_for,
+    steps::restore::processing_seconds,
 };
 use quorate_domain::{
     cluster::MemberStatus,
+    json_u64::JsonU64,
+    plural::format_bytes,
     space::{ConsistencyVerdict, fragmentation, headroom_limit},
-    wide::Wide,
-    words::bytes,
 };
 use quorate_etcd::{EtcdError, MemberClient};
 use std::time::{Duration, Instant};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 /// How long a member may take to respond again after the connection was lost during its defragmentation.
-const RECONNECT: Duration = Duration::from_secs(120);
-const LARGEST_QUOTA: u64 = 8 << 30;
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
+const MAX_QUOTA: u64 = 8 << 30;
 
 impl StepExecutor {
     pub(super) async fn space_call(
         &self,
-        place: &Place,
+        location: &LaneLocation,
         cluster: &ClusterTarget,
         call: &SpaceCall,
     ) -> Result<(), OperationError> {
-        self.say(place, format!("$ etcdctl {}", call.summary()));
+        self.print(location, format!("$ etcdctl {}", call.summary()));
         match call {
-            SpaceCall::Compact { revision } => self.compact(place, cluster, *revision).await,
+            SpaceCall::Compact { revision } => self.compact(location, cluster, *revision).await,
             SpaceCall::Defragment { member, data_dir } => {
-                self.defragment(place, cluster, member, data_dir.as_deref()).await
+                self.defragment(location, cluster, member, data_dir.as_deref()).await
             }
-            SpaceCall::CheckHeadroom { quota } => self.check_headroom(place, cluster, quota.0).await,
+            SpaceCall::CheckHeadroom { quota } => self.check_headroom(location, cluster, quota.0).await,
             SpaceCall::CompareHashes { except } => {
                 let report = self.planner.compare_hashes(cluster).await.map_err(OperationError::MemberDown)?;
                 if !report.agrees_except(except) {
@@ -43,10 +43,10 @@ impl StepExecutor {
                     let error = if incomplete { OperationError::MemberDown } else { OperationError::Verify };
                     return Err(error(format!("{}. No alarm was disarmed", report.summary())));
                 }
-                self.say(place, report.summary());
+                self.print(location, report.summary());
                 Ok(())
             }
-            SpaceCall::Disarm { alarms } => self.disarm(place, cluster, alarms).await,
+            SpaceCall::Disarm { alarms } => self.disarm(location, cluster, alarms).await,
         }
     }
 
@@ -56,36 +56,36 @@ impl StepExecutor {
         member: &MemberTarget,
     ) -> Result<(MemberClient, MemberStatus), OperationError> {
         let client = self.planner.client(cluster, member).await;
-        let client = client.map_err(|why| OperationError::MemberDown(format!("{}: {why}", member.name)))?;
-        let status = client.status(DEADLINE).await.map_err(failed(member, "read the status"))?.status;
+        let client = client.map_err(|reason| OperationError::MemberDown(format!("{}: {reason}", member.name)))?;
+        let status = client.status(DEADLINE).await.map_err(etcd_error(member, "read the status"))?.status;
         Ok((client, status))
     }
 
     /// The first request compacts all members. A repeated request waits until the member that receives it has finished.
     async fn compact(
         &self,
-        place: &Place,
+        location: &LaneLocation,
         cluster: &ClusterTarget,
-        mut revision: Option<Wide>,
+        mut revision: Option<JsonU64>,
     ) -> Result<(), OperationError> {
         for member in &cluster.members {
             let (client, status) = self.client_and_status(cluster, member).await?;
             let deadline = deadline_for(&status);
             if revision.is_none() && status.revision.0 > 1 {
                 // etcd counts freed pages only after later commits, and a full cluster has none but those of a second compaction.
-                let before = Wide(status.revision.0 - 1);
-                client.compact(before, deadline).await.map_err(failed(member, "compact the history"))?;
+                let previous = JsonU64(status.revision.0 - 1);
+                client.compact(previous, deadline).await.map_err(etcd_error(member, "compact the history"))?;
             }
             let to = *revision.get_or_insert(status.revision);
-            client.compact(to, deadline).await.map_err(failed(member, "compact the history"))?;
-            self.say(place, format!("{}: compacted to revision {to}", member.name));
+            client.compact(to, deadline).await.map_err(etcd_error(member, "compact the history"))?;
+            self.print(location, format!("{}: compacted to revision {to}", member.name));
         }
         Ok(())
     }
 
     async fn defragment(
         &self,
-        place: &Place,
+        location: &LaneLocation,
         cluster: &ClusterTarget,
         member: &MemberTarget,
         data_dir: Option<&str>,
@@ -95,26 +95,26 @@ impl StepExecutor {
         if let Some((id, data_dir)) = member.host.as_ref().zip(data_dir) {
             let host = self.planner.connect(id, name).await?;
             let free = space::free_bytes(&host, data_dir).await;
-            let free = free.map_err(|why| OperationError::MemberDown(format!("{name}: {why}")))?;
-            let needed = space::room_for_copy(before.db_size_in_use.0);
+            let free = free.map_err(|reason| OperationError::MemberDown(format!("{name}: {reason}")))?;
+            let needed = space::space_for_copy(before.db_size_in_use.0);
             if free < needed {
                 return Err(OperationError::Verify(format!(
                     "{name}: the defragmentation needs {} in {data_dir}, but only {} is free. Free some disk space, then retry",
-                    bytes(needed),
-                    bytes(free)
+                    format_bytes(needed),
+                    format_bytes(free)
                 )));
             }
         }
-        let begun = Instant::now();
+        let started = Instant::now();
         match client.defragment(deadline_for(&before)).await {
             Err(error @ EtcdError::Unreachable { .. }) => self.after_lost_connection(cluster, member, error).await?,
             result => result.map_err(|error| defragment_failure(member, error))?,
         }
-        let seconds = begun.elapsed().as_secs_f32();
+        let seconds = started.elapsed().as_secs_f32();
         // No error here, which would repeat the request.
         let Ok((_, after)) = self.client_and_status(cluster, member).await else { return Ok(()) };
-        let (from, to) = (bytes(before.db_size.0), bytes(after.db_size.0));
-        self.say(place, format!("{name}: defragmented from {from} to {to} in {seconds:.1} s"));
+        let (from, to) = (format_bytes(before.db_size.0), format_bytes(after.db_size.0));
+        self.print(location, format!("{name}: defragmented from {from} to {to} in {seconds:.1} s"));
         Ok(())
     }
 
@@ -125,40 +125,51 @@ impl StepExecutor {
         member: &MemberTarget,
         error: EtcdError,
     ) -> Result<(), OperationError> {
-        let begun = Instant::now();
-        while begun.elapsed() < RECONNECT {
+        let started = Instant::now();
+        while started.elapsed() < RECONNECT_TIMEOUT {
             match self.client_and_status(cluster, member).await {
                 Ok((_, status)) if fragmentation(status.db_size.0, status.db_size_in_use.0) < 5 => return Ok(()),
-                Ok(_) => return Err(failed(member, "defragment the database")(error)),
+                Ok(_) => return Err(etcd_error(member, "defragment the database")(error)),
                 Err(_) => tokio::time::sleep(Duration::from_millis(500)).await,
             }
         }
         Err(defragment_failure(member, error))
     }
 
-    async fn check_headroom(&self, place: &Place, cluster: &ClusterTarget, quota: u64) -> Result<(), OperationError> {
+    async fn check_headroom(
+        &self,
+        location: &LaneLocation,
+        cluster: &ClusterTarget,
+        quota: u64,
+    ) -> Result<(), OperationError> {
         for member in &cluster.members {
             let (client, status) = self.client_and_status(cluster, member).await?;
             let (size, quota) = (status.db_size.0, client.quota(DEADLINE).await.unwrap_or(quota));
             if size >= headroom_limit(quota) {
-                return Err(OperationError::Verify(no_headroom(&member.name, size, quota)));
+                return Err(OperationError::Verify(no_headroom_message(&member.name, size, quota)));
             }
-            self.say(place, format!("{}: {} of a {} quota", member.name, bytes(size), bytes(quota)));
+            self.print(location, format!("{}: {} of a {} quota", member.name, format_bytes(size), format_bytes(quota)));
         }
         Ok(())
     }
 
-    async fn disarm(&self, place: &Place, cluster: &ClusterTarget, names: &[String]) -> Result<(), OperationError> {
+    async fn disarm(
+        &self,
+        location: &LaneLocation,
+        cluster: &ClusterTarget,
+        names: &[String],
+    ) -> Result<(), OperationError> {
         let Some(member) = cluster.members.first() else { return Ok(()) };
         let (client, _) = self.client_and_status(cluster, member).await?;
-        let seen = self.planner.observe(cluster).await.map_err(OperationError::MemberDown)?;
-        let raised: Vec<_> = alarms::raised(&seen).into_iter().filter(|alarm| names.contains(&alarm.name)).collect();
+        let observation = self.planner.observe(cluster).await.map_err(OperationError::MemberDown)?;
+        let raised: Vec<_> =
+            alarms::raised(&observation).into_iter().filter(|alarm| names.contains(&alarm.name)).collect();
         if raised.is_empty() {
-            self.say(place, "no alarm to disarm".into());
+            self.print(location, "no alarm to disarm".into());
         }
         for alarm in &raised {
-            client.disarm(alarm, DEADLINE).await.map_err(failed(member, "disarm the alarm"))?;
-            self.say(place, format!("disarmed the {} alarm of member {}", alarm.name, alarm.member));
+            client.disarm(alarm, DEADLINE).await.map_err(etcd_error(member, "disarm the alarm"))?;
+            self.print(location, format!("disarmed the {} alarm of member {}", alarm.name, alarm.member));
         }
         Ok(())
     }
@@ -166,12 +177,12 @@ impl StepExecutor {
 
 /// Generous, because etcd continues the work after the client has given up.
 fn deadline_for(status: &MemberStatus) -> Duration {
-    super::seconds(seconds_for(status.db_size.0).max(600))
+    super::seconds(processing_seconds(status.db_size.0).max(600))
 }
 
-fn failed(member: &MemberTarget, action: &str) -> impl Fn(EtcdError) -> OperationError + use<> {
+fn etcd_error(member: &MemberTarget, action: &str) -> impl Fn(EtcdError) -> OperationError + use<> {
     let prefix = format!("{}: cannot {action}", member.name);
-    move |error| match error.passes() {
+    move |error| match error.is_transient() {
         true => OperationError::MemberDown(format!("{prefix}: {error}")),
         false => OperationError::Verify(format!("{prefix}: {error}")),
     }
@@ -180,7 +191,7 @@ fn failed(member: &MemberTarget, action: &str) -> impl Fn(EtcdError) -> Operatio
 /// A request that etcd may have received is not repeated.
 fn defragment_failure(member: &MemberTarget, error: EtcdError) -> OperationError {
     if !error.may_have_happened() {
-        return failed(member, "defragment the database")(error);
+        return etcd_error(member, "defragment the database")(error);
     }
     OperationError::Verify(format!(
         "{}: no response to the defragmentation request ({error}). etcd may still be working on it, so the request was not \
@@ -189,21 +200,21 @@ fn defragment_failure(member: &MemberTarget, error: EtcdError) -> OperationError
     ))
 }
 
-fn no_headroom(member: &str, size: u64, quota: u64) -> String {
+fn no_headroom_message(member: &str, size: u64, quota: u64) -> String {
     let (relation, skip) = match size >= quota {
         true => ("exceeds", ""),
         false => ("is more than 90% of", ". To disarm the alarm anyway, skip this step"),
     };
-    let raise = match size < headroom_limit(LARGEST_QUOTA) {
-        true => format!("raise the quota to {}", bytes((size + size / 4).next_power_of_two().min(LARGEST_QUOTA))),
+    let raise = match size < headroom_limit(MAX_QUOTA) {
+        true => format!("raise the quota to {}", format_bytes((size + size / 4).next_power_of_two().min(MAX_QUOTA))),
         false => "set quota-backend-bytes above the 8 GiB that etcd recommends".to_owned(),
     };
     format!(
         "{member}: after compaction and defragmentation, the live data ({}) {relation} the quota ({}). Choose Finish manually. \
          Then {raise} under Change settings, or delete keys; the Maintenance tab lists the largest prefixes. Afterwards, run \
          Reclaim space again{skip}",
-        bytes(size),
-        bytes(quota),
+        format_bytes(size),
+        format_bytes(quota),
     )
 }
 
@@ -213,9 +224,9 @@ mod tests {
     use crate::membership::sample;
 
     #[test]
-    fn a_defragmentation_that_timed_out_is_not_retried() {
-        let member = &sample::scene(1, &[]).target().members[0];
+    fn timed_out_defragmentation_is_not_retried() {
+        let member = &sample::context(1, &[]).target().members[0];
         let error = defragment_failure(member, EtcdError::Deadline { deadline: DEADLINE });
-        assert!(matches!(&error, OperationError::Verify(why) if why.contains("not repeated")), "{error}");
+        assert!(matches!(&error, OperationError::Verify(reason) if reason.contains("not repeated")), "{error}");
     }
 }

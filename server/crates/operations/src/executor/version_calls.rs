@@ -2,7 +2,7 @@
 
 use super::StepExecutor;
 use crate::{
-    effect::{ClusterTarget, Place, VersionState, downgrade_command, line_name},
+    effect::{ClusterTarget, LaneLocation, VersionState, downgrade_command, minor_version},
     error::OperationError,
 };
 use futures::future::join_all;
@@ -19,29 +19,31 @@ impl StepExecutor {
     ///
     /// # Errors
     /// `MemberDown` if the state is about one member, which does not respond.
-    pub(super) async fn version_is(
+    pub(super) async fn check_version(
         &self,
         cluster: &ClusterTarget,
         state: &VersionState,
     ) -> Result<Result<(), String>, OperationError> {
-        let all = || join_all(cluster.members.iter().map(|member| self.versions(cluster, &member.name)));
+        let all_versions = || join_all(cluster.members.iter().map(|member| self.versions(cluster, &member.name)));
         Ok(match state {
             VersionState::Runs { member, version } => {
                 let running = self.versions(cluster, member).await.map_err(OperationError::MemberDown)?.server;
                 if running == *version { Ok(()) } else { Err(format!("{member} runs etcd {running}")) }
             }
             VersionState::Cluster { version, storage } => {
-                cluster.members.iter().zip(all().await).try_for_each(|(member, reported)| {
-                    on_line(reported?, *version, *storage).map_err(|why| format!("{} reports {why}", member.name))
+                cluster.members.iter().zip(all_versions().await).try_for_each(|(member, reported)| {
+                    check_minor_version(reported?, *version, *storage)
+                        .map_err(|reason| format!("{} reports {reason}", member.name))
                 })
             }
             VersionState::Reversible { member, to } => {
-                let reported = all().await;
-                let started = cluster.members.iter().zip(&reported).any(|(m, own)| m.name == *member && own.is_ok());
-                reversible(&reported.into_iter().flatten().collect::<Vec<_>>(), started, *to)
+                let reported = all_versions().await;
+                let started =
+                    cluster.members.iter().zip(&reported).any(|(m, versions)| m.name == *member && versions.is_ok());
+                check_reversible(&reported.into_iter().flatten().collect::<Vec<_>>(), started, *to)
             }
             VersionState::Gates { member, gates } => {
-                let client = self.client_of(cluster, member).await.map_err(OperationError::MemberDown)?;
+                let client = self.client_by_name(cluster, member).await.map_err(OperationError::MemberDown)?;
                 let reported = client.feature_gates(DEADLINE).await;
                 let reported = reported.map_err(|error| OperationError::MemberDown(format!("{member}: {error}")))?;
                 let wrong = gates.iter().find(|(name, enabled)| reported.get(name) != Some(enabled));
@@ -53,75 +55,85 @@ impl StepExecutor {
     /// Enables or cancels a downgrade through the leader.
     pub(super) async fn set_downgrade(
         &self,
-        place: &Place,
+        location: &LaneLocation,
         cluster: &ClusterTarget,
         to: Option<Version>,
     ) -> Result<(), OperationError> {
-        self.say(place, format!("$ etcdctl {}", downgrade_command(to)));
-        let seen = self.planner.observe(cluster).await.map_err(OperationError::MemberDown)?;
-        let client = self.planner.leader_client(cluster, &seen).await.map_err(OperationError::MemberDown)?;
+        self.print(location, format!("$ etcdctl {}", downgrade_command(to)));
+        let observation = self.planner.observe(cluster).await.map_err(OperationError::MemberDown)?;
+        let client = self.planner.leader_client(cluster, &observation).await.map_err(OperationError::MemberDown)?;
         let request = async {
             // Once the cluster version is lowered, etcd rejects the same request as an invalid target.
             match to {
-                Some(to) if on_line(client.versions(DEADLINE).await?, to, false).is_ok() => Ok(()),
+                Some(to) if check_minor_version(client.versions(DEADLINE).await?, to, false).is_ok() => Ok(()),
                 _ => client.set_downgrade(to, DEADLINE).await,
             }
         };
-        request.await.map_err(repeatable)
+        request.await.map_err(retryable_error)
     }
 
     /// Makes every member write the voting members to its v3 store.
-    pub(super) async fn save_members(&self, place: &Place, cluster: &ClusterTarget) -> Result<(), OperationError> {
-        let seen = self.planner.observe(cluster).await.map_err(OperationError::MemberDown)?;
-        let client = self.planner.leader_client(cluster, &seen).await.map_err(OperationError::MemberDown)?;
-        for member in seen.list.members.iter().filter(|member| !member.is_learner) {
-            self.say(
-                place,
+    pub(super) async fn save_members(
+        &self,
+        location: &LaneLocation,
+        cluster: &ClusterTarget,
+    ) -> Result<(), OperationError> {
+        let observation = self.planner.observe(cluster).await.map_err(OperationError::MemberDown)?;
+        let client = self.planner.leader_client(cluster, &observation).await.map_err(OperationError::MemberDown)?;
+        for member in observation.list.members.iter().filter(|member| !member.is_learner) {
+            self.print(
+                location,
                 format!("$ etcdctl member update {} --peer-urls={}", member.id, member.peer_urls.join(",")),
             );
-            client.save_member(member, DEADLINE).await.map_err(repeatable)?;
+            client.save_member(member, DEADLINE).await.map_err(retryable_error)?;
         }
         Ok(())
     }
 
     async fn versions(&self, cluster: &ClusterTarget, member: &str) -> Result<Versions, String> {
-        let client = self.client_of(cluster, member).await?;
+        let client = self.client_by_name(cluster, member).await?;
         client.versions(DEADLINE).await.map_err(|error| format!("{member}: {error}"))
     }
 
-    async fn client_of(&self, cluster: &ClusterTarget, name: &str) -> Result<MemberClient, String> {
+    async fn client_by_name(&self, cluster: &ClusterTarget, name: &str) -> Result<MemberClient, String> {
         let member = cluster.members.iter().find(|member| member.name == name);
         let member = member.ok_or_else(|| format!("{name} is not a member of {}", cluster.name))?;
-        self.planner.client(cluster, member).await.map_err(|why| format!("{name}: {why}"))
+        self.planner.client(cluster, member).await.map_err(|reason| format!("{name}: {reason}"))
     }
 }
 
 /// The error of a request that is safe to repeat.
-fn repeatable(error: EtcdError) -> OperationError {
-    if error.passes() {
+fn retryable_error(error: EtcdError) -> OperationError {
+    if error.is_transient() {
         OperationError::MemberDown(error.to_string())
     } else {
         OperationError::Verify(error.to_string())
     }
 }
 
-fn on_line(reported: Versions, wanted: Version, storage: bool) -> Result<(), String> {
-    let check = |what: &str, found: Option<Version>| match found {
-        Some(found) if found.line() == wanted.line() => Ok(()),
-        Some(found) => Err(format!("{what} version {}", line_name(found))),
-        None => Err(format!("no {what} version")),
+fn check_minor_version(reported: Versions, expected: Version, storage: bool) -> Result<(), String> {
+    let check = |label: &str, actual: Option<Version>| match actual {
+        Some(actual) if actual.major_minor() == expected.major_minor() => Ok(()),
+        Some(actual) => Err(format!("{label} version {}", minor_version(actual))),
+        None => Err(format!("no {label} version")),
     };
     check("cluster", reported.cluster)?;
-    if storage && reported.server.line() >= WITH_STORAGE_VERSION { check("storage", reported.storage) } else { Ok(()) }
+    if storage && reported.server.major_minor() >= WITH_STORAGE_VERSION {
+        check("storage", reported.storage)
+    } else {
+        Ok(())
+    }
 }
 
 /// The leader raises the cluster version within seconds after the last member has started on the new line.
-fn reversible(responding: &[Versions], started: bool, to: Version) -> Result<(), String> {
-    if let Some(raised) = responding.iter().filter_map(|member| member.cluster).find(|v| v.line() > to.line()) {
-        return Err(format!("the cluster version is {}", line_name(raised)));
+fn check_reversible(responding: &[Versions], started: bool, to: Version) -> Result<(), String> {
+    if let Some(raised) =
+        responding.iter().filter_map(|member| member.cluster).find(|v| v.major_minor() > to.major_minor())
+    {
+        return Err(format!("the cluster version is {}", minor_version(raised)));
     }
-    if started && responding.iter().all(|member| member.server.line() > to.line()) {
-        return Err(format!("no member runs etcd {} any more", line_name(to)));
+    if started && responding.iter().all(|member| member.server.major_minor() > to.major_minor()) {
+        return Err(format!("no member runs etcd {} any more", minor_version(to)));
     }
     Ok(())
 }
@@ -138,20 +150,20 @@ mod tests {
     }
 
     #[test]
-    fn an_upgrade_is_reversible_until_the_last_member_has_started() {
+    fn upgrade_is_reversible_until_the_last_member_starts() {
         let (old, new) = (member(OLD, OLD), member(NEW, OLD));
-        assert_eq!(reversible(&[new, new, old], true, OLD), Ok(()));
-        assert_eq!(reversible(&[new, new], false, OLD), Ok(()), "the last member did not start");
-        assert_eq!(reversible(&[], false, OLD), Ok(()), "the only member did not start");
-        assert!(reversible(&[new, new, new], true, OLD).is_err());
-        assert!(reversible(&[member(NEW, NEW), new], false, OLD).is_err(), "it started and exited later");
+        assert_eq!(check_reversible(&[new, new, old], true, OLD), Ok(()));
+        assert_eq!(check_reversible(&[new, new], false, OLD), Ok(()), "the last member did not start");
+        assert_eq!(check_reversible(&[], false, OLD), Ok(()), "the only member did not start");
+        assert!(check_reversible(&[new, new, new], true, OLD).is_err());
+        assert!(check_reversible(&[member(NEW, NEW), new], false, OLD).is_err(), "it started and exited later");
     }
 
     #[test]
-    fn a_downgrade_waits_for_the_storage_version_of_members_that_have_one() {
+    fn downgrade_waits_for_the_storage_version_where_supported() {
         let migrating = Versions { storage: Some(NEW), ..member(NEW, OLD) };
-        assert_eq!(on_line(migrating, OLD, true), Err("storage version 3.6".into()));
-        assert_eq!(on_line(migrating, OLD, false), Ok(()));
-        assert_eq!(on_line(member(OLD, OLD), OLD, true), Ok(()));
+        assert_eq!(check_minor_version(migrating, OLD, true), Err("storage version 3.6".into()));
+        assert_eq!(check_minor_version(migrating, OLD, false), Ok(()));
+        assert_eq!(check_minor_version(member(OLD, OLD), OLD, true), Ok(()));
     }
 }

@@ -2,31 +2,31 @@
 //! what could be learned of each member, and what the console will leave alone there, is said before anybody agrees.
 
 mod connect;
-mod look;
+mod inspect;
 
 use crate::{
     context::Planner,
-    effect::{Effect, NewCluster, Place},
+    effect::{Effect, LaneLocation, NewCluster},
     error::PlanError,
     plan::{Lane, Plan, Step},
     provision::login,
-    steps::Part,
+    steps::ReversibleActions,
 };
-use look::{Found, Member};
+use inspect::{ClusterInspection, InspectedMember};
 use quorate_domain::{
     ClusterId, Timestamp,
     adopt::AdoptParams,
-    cluster::{ClusterMemberRecord, ClusterRecord, Reach, Scheme, capabilities, capability_checks},
+    cluster::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Scheme, capabilities, capability_checks},
+    json_u64::JsonU64,
     operation::OperationKind,
     pki::ClusterPki,
     plan::{Check, Verdict},
+    plural::pluralize,
     version::Version,
-    wide::Wide,
-    words::counted,
 };
 use std::collections::BTreeSet;
 
-const REGISTER: &str = "Add the cluster to the console without changing the cluster or its hosts";
+const REGISTER_TITLE: &str = "Add the cluster to the console without changing the cluster or its hosts";
 
 const KIND: OperationKind = OperationKind::AdoptCluster;
 
@@ -35,39 +35,43 @@ pub(super) async fn plan(planner: &Planner, mut params: AdoptParams) -> Result<P
     if !errors.is_empty() {
         return Err(PlanError::Invalid(errors));
     }
-    if planner.inventory.cluster_named(&params.name).await? {
+    if planner.inventory.cluster_name_exists(&params.name).await? {
         let message = format!("A cluster named {} already exists. Choose another name", params.name);
         return Err(PlanError::field("name", message));
     }
-    let found = look::look(planner, &mut params).await?;
-    compose(&params, &found)
+    let inspection = inspect::inspect_cluster(planner, &mut params).await?;
+    build_plan(&params, &inspection)
 }
 
-fn compose(params: &AdoptParams, found: &Found) -> Result<Plan, PlanError> {
+fn build_plan(params: &AdoptParams, inspection: &ClusterInspection) -> Result<Plan, PlanError> {
     let scheme = if params.endpoint.starts_with("https:") { Scheme::Https } else { Scheme::Http };
-    let version = &found.status.status.version;
+    let version = &inspection.status.status.version;
     let version: Version = version
         .parse()
         .map_err(|_| PlanError::field("endpoint", format!("etcd version {version} is not recognized")))?;
-    let new = new_cluster(params, found, scheme, version);
-    let checks = [checks(params, found, version), possible(&new)].concat();
-    let register = Part {
+    let new = new_cluster(params, inspection, scheme, version);
+    let checks = [checks(params, inspection, version), available_operation_checks(&new)].concat();
+    let register = ReversibleActions {
         actions: vec![Effect::RegisterCluster(new).into()],
         undo: vec![Effect::ForgetCluster { name: params.name.clone() }.into()],
     };
-    let place = Place::Cluster { name: params.name.clone() };
-    let hosts = found.members.iter().filter_map(|m| m.host.as_ref());
+    let location = LaneLocation::Cluster { name: params.name.clone() };
+    let hosts = inspection.members.iter().filter_map(|m| m.host.as_ref());
     Ok(Plan {
         kind: KIND.name().into(),
         kind_version: KIND.traits().version,
-        title: format!("Adopt {}: {}, etcd {version}", params.name, counted(found.members.len() as u64, "member")),
-        params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
+        title: format!(
+            "Adopt {}: {}, etcd {version}",
+            params.name,
+            pluralize(inspection.members.len() as u64, "member")
+        ),
+        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
         cluster: None,
         cluster_name: params.name.clone(),
         hosts: hosts.clone().map(|host| host.id.clone()).collect::<BTreeSet<_>>().into_iter().collect(),
-        steps: vec![Step::of("register", REGISTER, vec![Lane::at(place, register)])],
+        steps: vec![Step::new("register", REGISTER_TITLE, vec![Lane::new(location, register)])],
         checks,
-        warnings: warnings(found, scheme),
+        warnings: warnings(inspection, scheme),
         notes: Vec::new(),
         point_of_no_return: None,
         expected_seconds: 1,
@@ -77,23 +81,23 @@ fn compose(params: &AdoptParams, found: &Found) -> Result<Plan, PlanError> {
     })
 }
 
-fn new_cluster(params: &AdoptParams, found: &Found, scheme: Scheme, version: Version) -> NewCluster {
-    let processes = || found.members.iter().filter_map(Member::process);
+fn new_cluster(params: &AdoptParams, inspection: &ClusterInspection, scheme: Scheme, version: Version) -> NewCluster {
+    let processes = || inspection.members.iter().filter_map(InspectedMember::process);
     NewCluster {
         name: params.name.clone(),
         scheme,
         reach: params.reach,
         version,
         token: processes().map(|p| p.token.clone()).find(|token| !token.is_empty()).unwrap_or_default(),
-        quota: Wide(processes().map(|p| p.quota).max().unwrap_or_default()),
-        members: found.members.iter().map(record).collect(),
+        quota: JsonU64(processes().map(|p| p.quota).max().unwrap_or_default()),
+        members: inspection.members.iter().map(member_record).collect(),
         adopted: true,
         access: params.access.clone(),
         daily_backup: false,
     }
 }
 
-fn record(member: &Member) -> ClusterMemberRecord {
+fn member_record(member: &InspectedMember) -> ClusterMemberRecord {
     let process = member.process();
     ClusterMemberRecord {
         name: member.name(),
@@ -105,13 +109,13 @@ fn record(member: &Member) -> ClusterMemberRecord {
     }
 }
 
-fn checks(params: &AdoptParams, found: &Found, version: Version) -> Vec<Check> {
-    let names: Vec<String> = found.members.iter().map(Member::name).collect();
+fn checks(params: &AdoptParams, inspection: &ClusterInspection, version: Version) -> Vec<Check> {
+    let names: Vec<String> = inspection.members.iter().map(InspectedMember::name).collect();
     let mut checks = Vec::new();
-    let mut check = |name: &str, subject: &str, verdict, answer: String, advice: &str| {
-        checks.push(Check::new(name, subject, verdict, answer, advice));
+    let mut check = |name: &str, subject: &str, verdict, message: String, advice: &str| {
+        checks.push(Check::new(name, subject, verdict, message, advice));
     };
-    match &found.confirmed {
+    match &inspection.confirmed {
         Ok(()) => check(
             "members_confirmed",
             "",
@@ -119,69 +123,69 @@ fn checks(params: &AdoptParams, found: &Found, version: Version) -> Vec<Check> {
             format!("member list confirmed by a quorum: {}", names.join(", ")),
             "",
         ),
-        Err(why) => check(
+        Err(reason) => check(
             "members_confirmed",
             "",
             Verdict::Warn,
-            format!("member list reported only by {}: {}; {why}", params.endpoint, names.join(", ")),
+            format!("member list reported only by {}: {}; {reason}", params.endpoint, names.join(", ")),
             "The console can monitor the cluster, but cannot change it until quorum is restored",
         ),
     }
-    let by = found.managed_as.as_deref();
-    let verdict = if by.is_some() { Verdict::Fail } else { Verdict::Pass };
-    let answer =
-        by.map_or_else(|| "not managed by this console yet".to_owned(), |name| format!("already managed as {name}"));
-    check("managed", "", verdict, answer, "Open that cluster, or remove it from the console first");
-    let (verdict, answer) = match version {
+    let managed_as = inspection.managed_as.as_deref();
+    let verdict = if managed_as.is_some() { Verdict::Fail } else { Verdict::Pass };
+    let message = managed_as
+        .map_or_else(|| "not managed by this console yet".to_owned(), |name| format!("already managed as {name}"));
+    check("managed", "", verdict, message, "Open that cluster, or remove it from the console first");
+    let (verdict, message) = match version {
         v if v >= Version::OLDEST_MANAGED => (Verdict::Pass, format!("etcd {v} is supported")),
         v => (Verdict::Warn, format!("etcd {v}: monitoring only; membership changes require 3.5 or later")),
     };
-    check("version", "", verdict, answer, "Upgrade etcd before you change the membership");
-    if let Some(why) = &found.no_rights {
+    check("version", "", verdict, message, "Upgrade etcd before you change the membership");
+    if let Some(reason) = &inspection.permission_error {
         let advice = "Adopt the cluster with a user that has the root role. This user allows monitoring only";
-        check("rights", "", Verdict::Warn, why.clone(), advice);
+        check("rights", "", Verdict::Warn, reason.clone(), advice);
     }
-    checks.extend(found.has_v2_keys.then(|| crate::restoring::v2_check("", "the v2 store has keys")));
-    for member in &found.members {
+    checks.extend(inspection.has_v2_keys.then(|| crate::restoring::v2_check("", "the v2 store has keys")));
+    for member in &inspection.members {
         checks.extend(member_checks(params, member));
     }
-    for (i, member) in found.members.iter().enumerate() {
+    for (i, member) in inspection.members.iter().enumerate() {
         let Some(host) = &member.host else { continue };
-        if found.members[..i].iter().any(|m| m.host.as_ref().is_some_and(|h| h.id == host.id)) {
-            let answer = format!("{} also hosts another member of this cluster", host.name);
+        if inspection.members[..i].iter().any(|m| m.host.as_ref().is_some_and(|h| h.id == host.id)) {
+            let message = format!("{} also hosts another member of this cluster", host.name);
             let advice = "The console supports one member per host. Move one of the members first";
-            checks.push(Check::new("one_a_host", member.name(), Verdict::Fail, answer, advice));
+            checks.push(Check::new("one_a_host", member.name(), Verdict::Fail, message, advice));
         }
     }
     checks
 }
 
 /// What is known of one member.
-fn member_checks(params: &AdoptParams, member: &Member) -> Vec<Check> {
+fn member_checks(params: &AdoptParams, member: &InspectedMember) -> Vec<Check> {
     let name = member.name();
     let mut checks = Vec::new();
-    let mut check = |of: &str, verdict, answer: String, advice: &str| {
-        checks.push(Check::new(of, name.as_str(), verdict, answer, advice));
+    let mut check = |check_name: &str, verdict, message: String, advice: &str| {
+        checks.push(Check::new(check_name, name.as_str(), verdict, message, advice));
     };
-    match (&member.silent, params.reach) {
+    match (&member.status_error, params.reach) {
         (None, _) => check("answers", Verdict::Pass, member.client_urls(), ""),
-        (Some(why), Reach::Ssh) if member.host.is_none() => check(
+        (Some(reason), ConnectionMode::Ssh) if member.host.is_none() => check(
             "answers",
             Verdict::Warn,
-            why.clone(),
+            reason.clone(),
             "Register the member's host so that the console can connect through SSH",
         ),
-        (Some(why), _) => {
-            check("answers", Verdict::Warn, why.clone(), "The member is shown as unreachable until it responds")
+        (Some(reason), _) => {
+            check("answers", Verdict::Warn, reason.clone(), "The member is shown as unreachable until it responds")
         }
     }
     let Some(host) = &member.host else {
-        let answer = format!("no registered host runs the member at {}", member.client_urls());
+        let message = format!("no registered host runs the member at {}", member.client_urls());
         let advice = "To manage this member, register its host. After adoption, select it under Actions → Connection";
-        check("host", Verdict::Warn, answer, advice);
+        check("host", Verdict::Warn, message, advice);
         return checks;
     };
-    if let Some(cluster) = &member.taken {
+    if let Some(cluster) = &member.other_cluster {
         let advice = "If that cluster no longer exists, remove it from the console first";
         check("host", Verdict::Fail, format!("{} already hosts a member of {cluster}", host.name), advice);
         return checks;
@@ -192,36 +196,36 @@ fn member_checks(params: &AdoptParams, member: &Member) -> Vec<Check> {
         Some(config) => check("layout", Verdict::Pass, format!("{} with {}", config.unit, config.main_file().path), ""),
         None => {
             let advice = "The capability checks list the operations that this affects";
-            check("layout", Verdict::Warn, record(member).layout.not_here, advice);
+            check("layout", Verdict::Warn, member_record(member).layout.unmanaged_reason, advice);
         }
     }
     if let Some(ignored) = config.map(|config| config.ignored()).filter(|ignored| !ignored.is_empty()) {
         let names: Vec<&str> = ignored.iter().filter_map(|setting| setting.split('=').next()).collect();
-        let answer = format!("etcd ignores {} because it uses a configuration file", names.join(", "));
+        let message = format!("etcd ignores {} because it uses a configuration file", names.join(", "));
         check(
             "dead_settings",
             Verdict::Warn,
-            answer,
+            message,
             "Move the settings that you need into the configuration file and remove the others",
         );
     }
-    if !member.others.is_empty() {
-        let answer = format!("possibly also managed by {}", member.others.join(", "));
+    if !member.other_tools.is_empty() {
+        let message = format!("possibly also managed by {}", member.other_tools.join(", "));
         let advice = "Another tool can overwrite the console's changes. Manage this etcd with only one tool";
-        check("others", Verdict::Warn, answer, advice);
+        check("others", Verdict::Warn, message, advice);
     }
     checks
 }
 
 /// What will be possible once the cluster is registered.
-fn possible(new: &NewCluster) -> Vec<Check> {
+fn available_operation_checks(new: &NewCluster) -> Vec<Check> {
     let NewCluster { name, scheme, reach, version, token, quota, members, adopted, access, .. } = new.clone();
     let (id, created_at) = (ClusterId::from_random([0; 10]), Timestamp(0));
     let record = ClusterRecord { id, name, scheme, reach, version, token, quota, members, created_at, adopted, access };
     capability_checks(&capabilities(&record, &ClusterPki::default()), scheme)
 }
 
-fn warnings(found: &Found, scheme: Scheme) -> Vec<String> {
+fn warnings(inspection: &ClusterInspection, scheme: Scheme) -> Vec<String> {
     let mut warnings = Vec::new();
     if scheme == Scheme::Http {
         warnings.push(
@@ -230,12 +234,12 @@ fn warnings(found: &Found, scheme: Scheme) -> Vec<String> {
                 .into(),
         );
     }
-    if found.fell_back {
+    if inspection.fell_back_to_ssh {
         warnings.push("The console cannot reach all members directly, so it will connect through SSH tunnels.".into());
     }
-    let silent = found.members.iter().filter(|m| m.silent.is_some()).count();
-    if silent > 0 {
-        warnings.push(format!("{silent} of {} members did not respond.", found.members.len()));
+    let unreachable = inspection.members.iter().filter(|m| m.status_error.is_some()).count();
+    if unreachable > 0 {
+        warnings.push(format!("{unreachable} of {} members did not respond.", inspection.members.len()));
     }
     warnings
 }

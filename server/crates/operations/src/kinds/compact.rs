@@ -1,22 +1,22 @@
 //! Discards the history before a revision.
 
 use crate::{
-    context::Planner, effect::SpaceCall, error::PlanError, membership::PlanningContext, observe::Observed, plan::Plan,
-    space,
+    context::Planner, effect::SpaceCall, error::PlanError, membership::PlanningContext, observe::Observation,
+    plan::Plan, space,
 };
 use quorate_domain::{
     cluster::NOSPACE,
+    json_u64::JsonU64,
     operation::OperationKind,
     space::{CompactParams, DEFAULT_KEEP_REVISIONS},
-    wide::Wide,
 };
 
 const KIND: OperationKind = OperationKind::Compact;
 
 pub(super) async fn plan(planner: &Planner, mut params: CompactParams) -> Result<Plan, PlanError> {
-    let scene = PlanningContext::look(planner, &params.cluster).await?;
-    let mut plan = compose(&scene, &mut params)?;
-    let leader = space::leader(planner, &scene).await;
+    let context = PlanningContext::inspect(planner, &params.cluster).await?;
+    let mut plan = build_plan(&context, &mut params)?;
+    let leader = space::leader_client(planner, &context).await;
     plan.checks.extend(space::kubernetes_check(leader.as_ref()).await);
     if let (Some(leader), Some(revision)) = (&leader, params.revision)
         && (revision.0 == 1 || leader.is_compacted_to(revision, space::DEADLINE).await.unwrap_or(false))
@@ -28,24 +28,27 @@ pub(super) async fn plan(planner: &Planner, mut params: CompactParams) -> Result
     Ok(plan)
 }
 
-fn compose(scene: &PlanningContext, params: &mut CompactParams) -> Result<Plan, PlanError> {
-    let Some(current) = scene.seen.as_ref().ok().and_then(Observed::leader).map(|leader| leader.status.revision) else {
-        return super::done(KIND, scene, format!("{}: compact the history", scene.record.name), params);
+fn build_plan(context: &PlanningContext, params: &mut CompactParams) -> Result<Plan, PlanError> {
+    let Some(current) =
+        context.observation.as_ref().ok().and_then(Observation::leader_status).map(|leader| leader.status.revision)
+    else {
+        return super::base_plan(KIND, context, format!("{}: compact the history", context.record.name), params);
     };
     let keep = params.keep_revisions.map_or(DEFAULT_KEEP_REVISIONS, |keep| keep.0);
-    let revision = *params.revision.get_or_insert(Wide(current.0.saturating_sub(keep).max(1)));
+    let revision = *params.revision.get_or_insert(JsonU64(current.0.saturating_sub(keep).max(1)));
     if revision.0 == 0 || revision > current {
         return Err(PlanError::field(
             "revision",
             format!("Enter a revision from 1 to {current}, the current revision"),
         ));
     }
-    let mut plan = super::done(KIND, scene, format!("{}: compact to revision {revision}", scene.record.name), params)?;
-    space::allow(&mut plan, scene, &[NOSPACE]);
+    let mut plan =
+        super::base_plan(KIND, context, format!("{}: compact to revision {revision}", context.record.name), params)?;
+    space::relax_checks(&mut plan, context, &[NOSPACE]);
     let title = format!("Compact the history to revision {revision}");
     plan.steps = vec![
-        space::step(scene, "compact", &title, vec![SpaceCall::Compact { revision: Some(revision) }]),
-        space::verify_step(scene, &scene.down(), "compact"),
+        space::step(context, "compact", &title, vec![SpaceCall::Compact { revision: Some(revision) }]),
+        space::verify_step(context, &context.down_names(), "compact"),
     ];
     plan.point_of_no_return = Some(0);
     plan.warnings.push(format!(
@@ -61,20 +64,23 @@ pub(crate) mod tests {
     use super::*;
     use crate::space::sample;
 
-    fn plan_of(keep: Option<u64>, revision: Option<u64>) -> Result<Plan, PlanError> {
-        let scene = sample::scene(3, &[], &[]);
-        let cluster = scene.record.id.clone();
-        compose(&scene, &mut CompactParams { cluster, keep_revisions: keep.map(Wide), revision: revision.map(Wide) })
+    fn plan_with(keep: Option<u64>, revision: Option<u64>) -> Result<Plan, PlanError> {
+        let context = sample::context(3, &[], &[]);
+        let cluster = context.record.id.clone();
+        build_plan(
+            &context,
+            &mut CompactParams { cluster, keep_revisions: keep.map(JsonU64), revision: revision.map(JsonU64) },
+        )
     }
 
     /// The default compaction.
     pub(crate) fn sample_plan() -> Plan {
-        plan_of(None, None).expect("a plan")
+        plan_with(None, None).expect("a plan")
     }
 
     #[test]
-    fn the_revision_is_fixed_at_the_review_and_must_exist() {
-        let revision = |keep, revision| plan_of(keep, revision).ok().map(|plan| plan.params["revision"].clone());
+    fn revision_is_pinned_at_review_and_must_exist() {
+        let revision = |keep, revision| plan_with(keep, revision).ok().map(|plan| plan.params["revision"].clone());
         assert_eq!(revision(None, None), Some("4000".into()));
         assert_eq!(revision(Some(0), None), Some("5000".into()));
         assert_eq!(revision(Some(9000), None), Some("1".into()));

@@ -1,90 +1,94 @@
 //! The keys of another place, in the same cluster or another one, are written here. They are taken at one revision into a
 //! sealed file first; from then on it is an import.
 
-use super::import_keys::{forecast, forecast_at, put_steps};
+use super::import_keys::{add_forecast, forecast_at, put_steps};
 use crate::{
-    bulk::{self, Below, Forecast, Origin},
+    bulk::{self, ImportForecast, PrefixScan, RecordOrigin},
     context::Planner,
-    effect::{ClusterTarget, FileOf, KeysCall},
+    effect::{ClusterTarget, KeyFileRef, KeysCall},
     error::PlanError,
-    membership::record,
+    membership::load_record,
     plan::Plan,
 };
 use quorate_domain::{
     cluster::ClusterRecord,
+    json_u64::JsonU64,
     keys::{CopyKeysParams, ImportMode},
     operation::OperationKind,
     plan::{Check, Verdict},
-    wide::Wide,
 };
 
 const KIND: OperationKind = OperationKind::CopyKeys;
 
 /// What was found: in the source, and what the copies would do.
-struct Found {
-    source: Below,
-    told: Result<Forecast, String>,
+struct CopyPreview {
+    source: PrefixScan,
+    forecast: Result<ImportForecast, String>,
 }
 
 pub(super) async fn plan(planner: &Planner, mut params: CopyKeysParams) -> Result<Plan, PlanError> {
-    check(&params)?;
-    let to = record(planner, &params.cluster).await?;
+    validate(&params)?;
+    let to = load_record(planner, &params.cluster).await?;
     let from = planner.inventory.cluster(&params.from).await?;
     let from = from.ok_or_else(|| PlanError::field("from", format!("Cluster {} not found", params.from)))?;
     let source = ClusterTarget::from(&from);
     let revision = params.revision.map(|revision| revision.0);
-    let looked = planner.look_below(&source, &params.prefix, revision, false).await;
-    let found = match looked {
-        Ok(below) => {
-            let range = Origin::Range(source, params.prefix.clone(), below.revision, params.target().clone());
-            let told = forecast_at(planner, &ClusterTarget::from(&to), &range, params.mode, &mut params.seen).await;
-            Ok(Found { source: below, told })
+    let scan_result = planner.scan_prefix(&source, &params.prefix, revision, false).await;
+    let preview = match scan_result {
+        Ok(scan) => {
+            let range =
+                RecordOrigin::Range(source, params.prefix.clone(), scan.revision, params.destination_prefix().clone());
+            let forecast =
+                forecast_at(planner, &ClusterTarget::from(&to), &range, params.mode, &mut params.destination_revision)
+                    .await;
+            Ok(CopyPreview { source: scan, forecast })
         }
-        Err(why) => Err(why),
+        Err(reason) => Err(reason),
     };
-    compose(&to, &from, params, found)
+    build_plan(&to, &from, params, preview)
 }
 
-fn check(params: &CopyKeysParams) -> Result<(), PlanError> {
+fn validate(params: &CopyKeysParams) -> Result<(), PlanError> {
     if params.mode == ImportMode::OnlyIfUnchanged {
-        let why = "Source and destination revisions cannot be compared. Choose to skip or overwrite existing keys";
-        return Err(PlanError::field("mode", why));
+        let message = "Source and destination revisions cannot be compared. Choose to skip or overwrite existing keys";
+        return Err(PlanError::field("mode", message));
     }
-    if params.cluster == params.from && params.target() == &params.prefix {
+    if params.cluster == params.from && params.destination_prefix() == &params.prefix {
         return Err(PlanError::field("to_prefix", "Source and destination are the same. Choose another prefix"));
     }
     Ok(())
 }
 
-fn compose(
+fn build_plan(
     to: &ClusterRecord,
     from: &ClusterRecord,
     mut params: CopyKeysParams,
-    found: Result<Found, String>,
+    preview: Result<CopyPreview, String>,
 ) -> Result<Plan, PlanError> {
-    let (source, told) = match found {
-        Ok(Found { source, told }) => (source, told),
-        Err(why) => (Below::default(), Err(why)),
+    let (source, forecast) = match preview {
+        Ok(CopyPreview { source, forecast }) => (source, forecast),
+        Err(reason) => (PrefixScan::default(), Err(reason)),
     };
-    params.revision = params.revision.or(Some(Wide(source.revision)));
-    let take = KeysCall::Take {
+    params.revision = params.revision.or(Some(JsonU64(source.revision)));
+    let export = KeysCall::Export {
         prefix: params.prefix.clone(),
-        renamed: Some(params.target().clone()),
+        renamed: Some(params.destination_prefix().clone()),
         revision: params.revision.unwrap_or_default(),
-        into: FileOf::Taken,
-        why: "taken by copy_keys".into(),
+        into: KeyFileRef::Copied,
+        purpose: "taken by copy_keys".into(),
     };
     let (target, mode) = (ClusterTarget::from(to), params.mode);
-    let of_params = serde_json::to_value(&params).map_err(|e| PlanError::Shape(e.to_string()))?;
+    let params_json = serde_json::to_value(&params).map_err(|e| PlanError::Malformed(e.to_string()))?;
     // Titles are for whoever sees this cluster, and may not see the other one.
     let title = format!("{}: copy keys", to.name);
-    let mut plan = bulk::plan(KIND, to, title, of_params);
+    let mut plan = bulk::plan(KIND, to, title, params_json);
     plan.steps =
-        vec![bulk::step("take", "Save the source keys to an encrypted file", &ClusterTarget::from(from), take, None)];
-    plan.steps.extend(put_steps(KIND, &target, FileOf::Taken, mode, params.seen));
-    let answer = format!("{} in {}; {}", bulk::what(source.keys, &params.prefix), from.name, source.weight());
-    plan.checks.push(Check::new("source", &from.name, Verdict::Pass, answer, ""));
-    forecast(&mut plan, told);
+        vec![bulk::step("take", "Save the source keys to an encrypted file", &ClusterTarget::from(from), export, None)];
+    plan.steps.extend(put_steps(KIND, &target, KeyFileRef::Copied, mode, params.destination_revision));
+    let message =
+        format!("{} in {}; {}", bulk::describe_keys(source.keys, &params.prefix), from.name, source.size_summary());
+    plan.checks.push(Check::new("source", &from.name, Verdict::Pass, message, ""));
+    add_forecast(&mut plan, forecast);
     Ok(plan)
 }
 
@@ -97,33 +101,41 @@ pub(crate) mod tests {
     fn params(mode: ImportMode, to: Option<&str>) -> CopyKeysParams {
         let cluster = ClusterId::from_random([9; 10]);
         let (from, to_prefix) = (cluster.clone(), to.map(Key::raw));
-        CopyKeysParams { cluster, from, prefix: Key::raw("/a/"), to_prefix, mode, revision: None, seen: Some(Wide(9)) }
+        CopyKeysParams {
+            cluster,
+            from,
+            prefix: Key::raw("/a/"),
+            to_prefix,
+            mode,
+            revision: None,
+            destination_revision: Some(JsonU64(9)),
+        }
     }
 
     /// Two keys are copied within a cluster.
     pub(crate) fn sample_plan() -> Plan {
-        let record = sample::scene(3, &[]).record;
-        let told = Ok(Forecast { records: 2, looked: 2, adds: 2, ..Forecast::default() });
-        let found = Found { source: Below { revision: 7, keys: 2, ..Below::default() }, told };
+        let record = sample::context(3, &[]).record;
+        let forecast = Ok(ImportForecast { records: 2, scanned: 2, adds: 2, ..ImportForecast::default() });
+        let preview = CopyPreview { source: PrefixScan { revision: 7, keys: 2, ..PrefixScan::default() }, forecast };
         let params = params(ImportMode::Skip, Some("/b/"));
-        compose(&record, &record, params, Ok(found)).expect("a plan")
+        build_plan(&record, &record, params, Ok(preview)).expect("a plan")
     }
 
     #[test]
-    fn what_is_copied_is_taken_at_one_revision_first() {
+    fn copy_first_exports_the_keys_at_one_revision() {
         let plan = sample_plan();
         assert_eq!((&plan.params["revision"], plan.steps.len()), (&serde_json::json!("7"), 3));
-        assert!(plan.startable());
-        let record = sample::scene(3, &[]).record;
-        let silent = compose(&record, &record, params(ImportMode::Skip, None), Err("silence".into()));
-        assert!(!silent.expect("a plan").startable());
+        assert!(plan.can_start());
+        let record = sample::context(3, &[]).record;
+        let unreachable = build_plan(&record, &record, params(ImportMode::Skip, None), Err("silence".into()));
+        assert!(!unreachable.expect("a plan").can_start());
     }
 
     #[test]
-    fn copies_onto_themselves_and_by_strange_revisions_are_refused() {
-        assert!(check(&params(ImportMode::Skip, Some("/b/"))).is_ok());
-        assert!(check(&params(ImportMode::Skip, None)).is_err());
-        assert!(check(&params(ImportMode::Overwrite, Some("/a/"))).is_err());
-        assert!(check(&params(ImportMode::OnlyIfUnchanged, Some("/b/"))).is_err());
+    fn rejects_a_copy_onto_itself_and_revision_comparison() {
+        assert!(validate(&params(ImportMode::Skip, Some("/b/"))).is_ok());
+        assert!(validate(&params(ImportMode::Skip, None)).is_err());
+        assert!(validate(&params(ImportMode::Overwrite, Some("/a/"))).is_err());
+        assert!(validate(&params(ImportMode::OnlyIfUnchanged, Some("/b/"))).is_err());
     }
 }

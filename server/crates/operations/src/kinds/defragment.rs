@@ -3,37 +3,37 @@
 use crate::{
     context::Planner,
     error::PlanError,
-    membership::{self, PlanningContext, Seat},
+    membership::{self, ClusterMember, PlanningContext},
     plan::Plan,
-    space::{self, Disks},
+    space::{self, FreeDiskSpace},
 };
 use quorate_domain::{cluster::NOSPACE, operation::OperationKind, plan::Verdict, space::DefragmentParams};
 
 const KIND: OperationKind = OperationKind::Defragment;
 
 pub(super) async fn plan(planner: &Planner, params: DefragmentParams) -> Result<Plan, PlanError> {
-    let scene = PlanningContext::look(planner, &params.cluster).await?;
-    let disks = space::disks(&scene).await;
-    compose(&scene, &params, &disks)
+    let context = PlanningContext::inspect(planner, &params.cluster).await?;
+    let disks = space::free_disk_space(&context).await;
+    build_plan(&context, &params, &disks)
 }
 
-fn compose(scene: &PlanningContext, params: &DefragmentParams, disks: &Disks) -> Result<Plan, PlanError> {
+fn build_plan(context: &PlanningContext, params: &DefragmentParams, disks: &FreeDiskSpace) -> Result<Plan, PlanError> {
     for id in &params.members {
-        if let Some(learner) = scene.seat("members", *id)?.filter(|seat| !membership::votes(seat)) {
+        if let Some(learner) = context.find_member("members", *id)?.filter(|member| !membership::is_voter(member)) {
             return Err(PlanError::field("members", format!("etcd cannot defragment the learner {}", learner.name())));
         }
     }
-    let chosen = |seat: &Seat| params.members.is_empty() || params.members.contains(&seat.listed.id);
-    let seats = scene.leader_last(|seat| membership::votes(seat) && chosen(seat));
-    let which = match seats.as_slice() {
+    let chosen = |member: &ClusterMember| params.members.is_empty() || params.members.contains(&member.listed.id);
+    let members = context.leader_last(|member| membership::is_voter(member) && chosen(member));
+    let subject = match members.as_slice() {
         [only] => only.name(),
-        _ => format!("{} members, one at a time", seats.len()),
+        _ => format!("{} members, one at a time", members.len()),
     };
-    let mut plan = super::done(KIND, scene, format!("{}: defragment {which}", scene.record.name), params)?;
-    space::allow(&mut plan, scene, &[NOSPACE]);
-    space::defragment(&mut plan, scene, &seats, disks, Verdict::Fail);
-    plan.steps.push(space::verify_step(scene, &scene.down(), "defragment"));
-    if space::has_alarm(scene, NOSPACE) {
+    let mut plan = super::base_plan(KIND, context, format!("{}: defragment {subject}", context.record.name), params)?;
+    space::relax_checks(&mut plan, context, &[NOSPACE]);
+    space::defragment(&mut plan, context, &members, disks, Verdict::Fail);
+    plan.steps.push(space::verify_step(context, &context.down_names(), "defragment"));
+    if space::has_alarm(context, NOSPACE) {
         plan.warnings.push("The NOSPACE alarm stays raised. Use Reclaim space to disarm it.".into());
     }
     Ok(plan)
@@ -44,29 +44,29 @@ pub(crate) mod tests {
     use super::*;
     use crate::space::sample;
 
-    fn plan_of(scene: &PlanningContext, free: u64) -> Plan {
-        let params = DefragmentParams { cluster: scene.record.id.clone(), members: Vec::new() };
-        compose(scene, &params, &sample::disks(free)).expect("a plan")
+    fn plan_with(context: &PlanningContext, free: u64) -> Plan {
+        let params = DefragmentParams { cluster: context.record.id.clone(), members: Vec::new() };
+        build_plan(context, &params, &sample::disks(free)).expect("a plan")
     }
 
     /// Three healthy members.
     pub(crate) fn sample_plan() -> Plan {
-        plan_of(&sample::scene(3, &[], &[]), 1 << 30)
+        plan_with(&sample::context(3, &[], &[]), 1 << 30)
     }
 
     #[test]
-    fn the_leader_is_last_and_a_single_member_needs_confirmation() {
+    fn leader_is_last_and_a_single_member_needs_confirmation() {
         let plan = sample_plan();
-        assert_eq!(sample::keys(&plan), ["defragment_lab2", "defragment_lab3", "defragment_lab1", "verify"]);
-        assert!(plan.startable() && plan.confirm.is_none(), "{:?}", plan.checks);
-        let single = plan_of(&sample::scene(1, &[], &[]), 1 << 30);
-        assert!(single.startable() && single.confirm.is_some(), "{:?}", single.checks);
+        assert_eq!(sample::step_keys(&plan), ["defragment_lab2", "defragment_lab3", "defragment_lab1", "verify"]);
+        assert!(plan.can_start() && plan.confirm.is_none(), "{:?}", plan.checks);
+        let single = plan_with(&sample::context(1, &[], &[]), 1 << 30);
+        assert!(single.can_start() && single.confirm.is_some(), "{:?}", single.checks);
     }
 
     #[test]
-    fn a_full_disk_a_member_down_and_corruption_are_refused() {
-        assert!(!plan_of(&sample::scene(3, &[], &[]), 100 << 20).startable());
-        assert!(!plan_of(&sample::scene(3, &[3], &[]), 1 << 30).startable());
-        assert!(!plan_of(&sample::scene(3, &[], &["memberID:1 alarm:CORRUPT"]), 1 << 30).startable());
+    fn rejects_a_full_disk_a_member_down_and_corruption() {
+        assert!(!plan_with(&sample::context(3, &[], &[]), 100 << 20).can_start());
+        assert!(!plan_with(&sample::context(3, &[3], &[]), 1 << 30).can_start());
+        assert!(!plan_with(&sample::context(3, &[], &["memberID:1 alarm:CORRUPT"]), 1 << 30).can_start());
     }
 }

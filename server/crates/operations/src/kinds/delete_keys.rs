@@ -2,53 +2,53 @@
 //! review stays.
 
 use crate::{
-    bulk::{self, Below},
+    bulk::{self, PrefixScan},
     context::Planner,
-    effect::{ClusterTarget, FileOf, KeysCall},
+    effect::{ClusterTarget, KeyFileRef, KeysCall},
     error::PlanError,
-    membership::record,
+    membership::load_record,
     plan::Plan,
 };
-use quorate_domain::{cluster::ClusterRecord, keys::DeleteKeysParams, operation::OperationKind, wide::Wide};
+use quorate_domain::{cluster::ClusterRecord, json_u64::JsonU64, keys::DeleteKeysParams, operation::OperationKind};
 
 const KIND: OperationKind = OperationKind::DeleteKeys;
 
 pub(super) async fn plan(planner: &Planner, params: DeleteKeysParams) -> Result<Plan, PlanError> {
-    let record = record(planner, &params.cluster).await?;
+    let record = load_record(planner, &params.cluster).await?;
     let target = ClusterTarget::from(&record);
     let revision = params.revision.map(|revision| revision.0);
     // What changed since stays in any case: a second person may approve after etcd has compacted that revision away.
-    let found = planner.look_below(&target, &params.prefix, revision, true).await;
-    compose(&record, params, found)
+    let scan = planner.scan_prefix(&target, &params.prefix, revision, true).await;
+    build_plan(&record, params, scan)
 }
 
-fn compose(
+fn build_plan(
     record: &ClusterRecord,
     mut params: DeleteKeysParams,
-    found: Result<Below, String>,
+    scan: Result<PrefixScan, String>,
 ) -> Result<Plan, PlanError> {
-    let (checks, keys) = match &found {
-        Ok(found) => {
-            params.revision = Some(Wide(found.revision));
-            (found.checks(), found.keys)
+    let (checks, keys) = match &scan {
+        Ok(scan) => {
+            params.revision = Some(JsonU64(scan.revision));
+            (scan.checks(), scan.keys)
         }
-        Err(why) => (vec![bulk::not_seen(why)], 0),
+        Err(reason) => (vec![bulk::scan_failed_check(reason)], 0),
     };
     let (target, prefix) = (ClusterTarget::from(record), params.prefix.clone());
     let revision = params.revision.unwrap_or_default();
-    let params = serde_json::to_value(&params).map_err(|e| PlanError::Shape(e.to_string()))?;
+    let params = serde_json::to_value(&params).map_err(|e| PlanError::Malformed(e.to_string()))?;
     // Titles go to the audit trail, which may have to hide what keys are called.
     let mut plan = bulk::plan(KIND, record, format!("{}: delete keys", record.name), params);
-    let take = KeysCall::Take {
+    let backup = KeysCall::Export {
         prefix: prefix.clone(),
         renamed: None,
         revision,
-        into: FileOf::Before,
-        why: "before delete_keys".into(),
+        into: KeyFileRef::Backup,
+        purpose: "before delete_keys".into(),
     };
     let delete = KeysCall::Delete { prefix: prefix.clone() };
     plan.steps = vec![
-        bulk::step("keep", "Back up the keys and values to an encrypted file", &target, take, None),
+        bulk::step("keep", "Back up the keys and values to an encrypted file", &target, backup, None),
         bulk::step(
             "delete",
             "Delete the keys that are unchanged since the backup",
@@ -58,19 +58,19 @@ fn compose(
         ),
     ];
     plan.checks = checks;
-    let all = format!(
+    let delete_all_warning = format!(
         "This deletes EVERY key in {}. Applications that use the cluster lose all their stored state.",
         record.name
     );
-    plan.warnings = prefix.is_empty().then_some(all).into_iter().collect();
+    plan.warnings = prefix.is_empty().then_some(delete_all_warning).into_iter().collect();
     plan.warnings.push(format!(
         "Deletes {}. Keys written after revision {revision} are not deleted.",
-        bulk::what(keys, &prefix)
+        bulk::describe_keys(keys, &prefix)
     ));
-    plan.warnings.extend(found.is_ok_and(|found| found.kubernetes).then(bulk::kubernetes_warning));
+    plan.warnings.extend(scan.is_ok_and(|scan| scan.has_kubernetes_keys).then(bulk::kubernetes_warning));
     plan.notes
         .push("The backup is kept with the cluster's key files for 7 days. Import it to restore the keys.".into());
-    plan.expected_seconds = bulk::seconds(keys);
+    plan.expected_seconds = bulk::estimated_seconds(keys);
     plan.confirm = prefix.is_empty().then(|| record.name.clone());
     Ok(plan)
 }
@@ -81,19 +81,19 @@ pub(crate) mod tests {
     use crate::membership::sample;
     use quorate_domain::{keys::Key, plan::Verdict};
 
-    fn compose(prefix: &str, found: Result<Below, String>) -> Plan {
-        let record = sample::scene(3, &[]).record;
+    fn plan_with(prefix: &str, scan: Result<PrefixScan, String>) -> Plan {
+        let record = sample::context(3, &[]).record;
         let params = DeleteKeysParams { cluster: record.id.clone(), prefix: Key::raw(prefix), revision: None };
-        super::compose(&record, params, found).expect("a plan")
+        super::build_plan(&record, params, scan).expect("a plan")
     }
 
     /// Two keys of `/app/` go.
     pub(crate) fn sample_plan() -> Plan {
-        compose("/app/", Ok(Below { revision: 9, keys: 2, looked: 2, ..Below::default() }))
+        plan_with("/app/", Ok(PrefixScan { revision: 9, keys: 2, scanned: 2, ..PrefixScan::default() }))
     }
 
     #[test]
-    fn what_is_deleted_is_pinned_to_the_revision_that_was_reviewed_and_kept_before() {
+    fn delete_is_pinned_to_the_reviewed_revision_and_backed_up() {
         let plan = sample_plan();
         assert_eq!(plan.params["revision"], "9");
         let keys: Vec<&str> = plan.steps.iter().map(|step| step.key.as_str()).collect();
@@ -104,13 +104,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn all_keys_take_the_name_of_the_cluster_and_a_silent_cluster_none() {
-        let found = Below { revision: 9, keys: 2, looked: 2, ..Below::default() };
-        let all = compose("", Ok(found));
+    fn deleting_all_keys_needs_confirmation_and_a_failed_scan_blocks() {
+        let scan = PrefixScan { revision: 9, keys: 2, scanned: 2, ..PrefixScan::default() };
+        let all = plan_with("", Ok(scan));
         assert_eq!(all.confirm.as_deref(), Some("demo"));
         assert!(all.warnings[0].contains("EVERY key in demo"), "{:?}", all.warnings);
-        let silent = compose("/app/", Err("no member answers".into()));
-        assert!(!silent.startable() && silent.checks[0].verdict == Verdict::Fail);
-        assert!(!compose("/app/", Ok(Below::default())).startable(), "there is nothing to delete");
+        let unreachable = plan_with("/app/", Err("no member answers".into()));
+        assert!(!unreachable.can_start() && unreachable.checks[0].verdict == Verdict::Fail);
+        assert!(!plan_with("/app/", Ok(PrefixScan::default())).can_start(), "there is nothing to delete");
     }
 }

@@ -1,20 +1,20 @@
 //! Changes settings that all members share. Members restart one at a time, because etcd reads its settings only at startup.
 
 use crate::{
-    config::{Change, FileRole, MemberConfig},
+    config::{FileRole, MemberConfig, SettingChange},
     context::Planner,
     effect::ClusterUpdate,
     error::PlanError,
     membership::{self, PlanningContext},
     plan::{Lane, Plan, Step},
-    steps::Part,
+    steps::ReversibleActions,
 };
 use quorate_domain::{
     etcd_settings,
+    json_u64::JsonU64,
     membership::{ClusterSettings, SettingsParams},
     operation::OperationKind,
     plan::{Check, Verdict},
-    wide::Wide,
 };
 
 const DEFAULT_QUOTA: u64 = 2 << 30;
@@ -31,49 +31,49 @@ pub(super) async fn plan(planner: &Planner, mut params: SettingsParams) -> Resul
     if !errors.is_empty() {
         return Err(PlanError::Invalid(errors));
     }
-    let scene = PlanningContext::look(planner, &params.cluster).await?;
-    super::token(planner, &mut params.token)?;
-    compose(&scene, &params)
+    let context = PlanningContext::inspect(planner, &params.cluster).await?;
+    super::ensure_token(planner, &mut params.token)?;
+    build_plan(&context, &params)
 }
 
-fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, PlanError> {
-    let errors = params.settings.check_flags(scene.version());
+fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan, PlanError> {
+    let errors = params.settings.check_flags(context.version());
     if !errors.is_empty() {
         return Err(PlanError::Invalid(errors));
     }
     let changes = params.settings.changes();
-    let what: Vec<&str> = changes.iter().map(|(key, _)| *key).collect();
-    let title = format!("{}: change {}", scene.record.name, what.join(", "));
-    let mut plan = super::done(KIND, scene, title, params)?;
+    let names: Vec<&str> = changes.iter().map(|(key, _)| *key).collect();
+    let title = format!("{}: change {}", context.record.name, names.join(", "));
+    let mut plan = super::base_plan(KIND, context, title, params)?;
     let quota = changes.iter().find(|(name, _)| *name == "quota-backend-bytes");
     let quota =
-        quota.map(|(_, value)| Wide(value.as_ref().and_then(|value| value.parse().ok()).unwrap_or(DEFAULT_QUOTA)));
-    let full = quota.is_some_and(|quota| quota.0 > scene.record.quota.0)
-        && membership::only_alarms(scene, |alarm| alarm.name == "NOSPACE");
-    if full {
-        let why = "A higher quota provides more space. Disarm the alarm afterwards";
-        let endpoints = membership::endpoints(scene, &[], &[]);
-        membership::let_through(&mut plan, why, "After all members have restarted", &endpoints);
+        quota.map(|(_, value)| JsonU64(value.as_ref().and_then(|value| value.parse().ok()).unwrap_or(DEFAULT_QUOTA)));
+    let resolves_nospace = quota.is_some_and(|quota| quota.0 > context.record.quota.0)
+        && membership::all_alarms_match(context, |alarm| alarm.name == "NOSPACE");
+    if resolves_nospace {
+        let reason = "A higher quota provides more space. Disarm the alarm afterwards";
+        let endpoints = membership::endpoints(context, &[], &[]);
+        membership::allow_despite_alarms(&mut plan, reason, "After all members have restarted", &endpoints);
     }
-    let (target, down, outage) = (scene.target(), scene.down(), membership::restart_is_an_outage(scene, 0));
+    let (target, down, outage) = (context.target(), context.down_names(), membership::restart_is_an_outage(context, 0));
     let (mut lanes, mut restarts) = (Vec::new(), Vec::new());
-    for seat in scene.leader_last(|_| true) {
-        let own = match &seat.config {
-            Ok(config) => changes_for(&seat.name(), config, &params.settings)?,
+    for member in context.leader_last(|_| true) {
+        let member_changes = match &member.config {
+            Ok(config) => changes_for(&member.name(), config, &params.settings)?,
             Err(_) => changes.clone(),
         };
         // Only etcd can validate some of the other settings, so they are not written to all members at once.
         let step = if params.settings.flags.is_empty() {
-            membership::set(seat, &own, "write_settings", &params.token).map(|lane| {
-                let place = lane.as_ref().map(|lane| lane.place.clone());
+            membership::settings_lane(member, &member_changes, "write_settings", &params.token).map(|lane| {
+                let location = lane.as_ref().map(|lane| lane.location.clone());
                 lanes.extend(lane);
-                place.map(|place| membership::restart_step(&target, &down, seat, place, outage))
+                location.map(|location| membership::restart_step(&target, &down, member, location, outage))
             })
         } else {
-            let name = ("restart", format!("Write the settings and restart {}", seat.name()));
-            membership::write(seat, &own, &params.token).and_then(|files| {
+            let name = ("restart", format!("Write the settings and restart {}", member.name()));
+            membership::settings_actions(member, &member_changes, &params.token).and_then(|files| {
                 files
-                    .map(|(_, files)| membership::write_and_restart(scene, seat, files, name, &params.token))
+                    .map(|(_, files)| membership::write_and_restart(context, member, files, name, &params.token))
                     .transpose()
             })
         };
@@ -81,17 +81,17 @@ fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, Pla
             Ok(None) => {}
             Ok(Some(step)) => {
                 restarts.push(step);
-                plan.hosts.extend(seat.host.as_ref().map(|host| host.id.clone()));
-                plan.checks.push(membership::restart_ruling(scene, seat));
+                plan.hosts.extend(member.host.as_ref().map(|host| host.id.clone()));
+                plan.checks.push(membership::restart_check(context, member));
             }
-            Err(why) => {
+            Err(reason) => {
                 let advice = "All members must receive the same settings. Fix this problem first";
-                plan.checks.push(Check::new("etcd_conf", seat.name(), Verdict::Fail, why, advice));
+                plan.checks.push(Check::new("etcd_conf", member.name(), Verdict::Fail, reason, advice));
             }
         }
     }
     if params.settings.flags.is_empty() {
-        plan.steps.push(Step::of("write_settings", "Write the settings on every member", lanes));
+        plan.steps.push(Step::new("write_settings", "Write the settings on every member", lanes));
         plan.warnings.push(
             "A rollback restores the configuration files. Members that have already restarted keep the new settings \
              until their next restart."
@@ -100,23 +100,23 @@ fn compose(scene: &PlanningContext, params: &SettingsParams) -> Result<Plan, Pla
     }
     plan.steps.extend(restarts);
     if let Some(quota) = quota {
-        let note = ClusterUpdate::quota;
-        let part = Part { actions: vec![note(quota)], undo: vec![note(scene.record.quota)] };
-        plan.steps.push(Step::of(
+        let update = ClusterUpdate::quota;
+        let actions = ReversibleActions { actions: vec![update(quota)], undo: vec![update(context.record.quota)] };
+        plan.steps.push(Step::new(
             "record",
             "Record the new quota in the inventory",
-            vec![Lane::at(target.place(), part)],
+            vec![Lane::new(target.location(), actions)],
         ));
     }
-    plan.steps.push(match full {
+    plan.steps.push(match resolves_nospace {
         true => membership::agreement_step(&target, &down),
-        false => membership::verify_step(&target, &down, &scene.learners(), &params.token),
+        false => membership::verify_step(&target, &down, &context.learner_names(), &params.token),
     });
     let risks =
         RISKS.iter().filter(|(name, value, _)| params.settings.flags.get(*name).is_some_and(|new| new == value));
     plan.warnings.extend(risks.map(|(_, _, risk)| (*risk).to_owned()));
-    plan.confirm = outage.then(|| scene.record.name.clone());
-    plan.expected_seconds = 4 * u32::try_from(scene.seats.len()).unwrap_or(1);
+    plan.confirm = outage.then(|| context.record.name.clone());
+    plan.expected_seconds = 4 * u32::try_from(context.members.len()).unwrap_or(1);
     Ok(plan)
 }
 
@@ -128,8 +128,8 @@ fn changes_for<'s>(
     member: &str,
     config: &MemberConfig,
     settings: &'s ClusterSettings,
-) -> Result<Vec<Change<'s>>, PlanError> {
-    settings.check_times_of(member, config.settings()).map_err(|error| PlanError::Invalid(vec![error]))?;
+) -> Result<Vec<SettingChange<'s>>, PlanError> {
+    settings.check_raft_timing_for(member, config.settings()).map_err(|error| PlanError::Invalid(vec![error]))?;
     let (mut changes, file) = (settings.changes(), config.main_file());
     let mut after = config.settings().clone();
     for (name, value) in &mut changes {
@@ -143,7 +143,8 @@ fn changes_for<'s>(
         after.remove(*name);
         after.extend(value.clone().map(|value| ((*name).to_owned(), value)));
     }
-    etcd_settings::check_together(&after).map_err(|why| PlanError::field("flags", format!("{member}: {why}")))?;
+    etcd_settings::check_combination(&after)
+        .map_err(|reason| PlanError::field("flags", format!("{member}: {reason}")))?;
     Ok(changes)
 }
 
@@ -154,22 +155,22 @@ pub(crate) mod tests {
 
     /// Three members get another quota.
     pub(crate) fn sample_plan() -> Plan {
-        plan_of(&sample::scene(3, &[]))
+        plan_for(&sample::context(3, &[]))
     }
 
-    fn plan_of(scene: &PlanningContext) -> Plan {
+    fn plan_for(context: &PlanningContext) -> Plan {
         let params = SettingsParams {
-            cluster: scene.record.id.clone(),
-            settings: ClusterSettings { quota: Some(Wide(4 << 30)), ..ClusterSettings::default() },
+            cluster: context.record.id.clone(),
+            settings: ClusterSettings { quota: Some(JsonU64(4 << 30)), ..ClusterSettings::default() },
             token: "20261125-ab12cd34".into(),
         };
-        compose(scene, &params).expect("a plan")
+        build_plan(context, &params).expect("a plan")
     }
 
     #[test]
-    fn all_files_first_then_one_restart_after_another_and_the_leader_last() {
+    fn writes_all_files_then_restarts_members_with_the_leader_last() {
         let plan = sample_plan();
-        assert!(plan.startable(), "{:?}", plan.checks);
+        assert!(plan.can_start(), "{:?}", plan.checks);
         let keys: Vec<&str> = plan.steps.iter().map(|s| s.key.as_str()).collect();
         assert_eq!(keys, ["write_settings", "restart_lab2", "restart_lab3", "restart_lab1", "record", "verify"]);
         let written = serde_json::to_string(&plan.steps[0].lanes[0].actions).expect("json");
@@ -177,43 +178,46 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn times_with_which_one_member_would_not_start_are_refused_at_the_field() {
-        let mut scene = sample::scene(3, &[]);
+    fn rejects_timeouts_that_conflict_with_a_members_settings() {
+        let mut context = sample::context(3, &[]);
         let settings = ClusterSettings { election_millis: Some(2000), ..ClusterSettings::default() };
-        let params = SettingsParams { cluster: scene.record.id.clone(), settings, token: "20261125-ab12cd34".into() };
-        assert!(compose(&scene, &params).expect("a plan").startable());
-        sample::append(&mut scene.seats[1], "heartbeat-interval: 500\n");
-        let Err(PlanError::Invalid(errors)) = compose(&scene, &params) else { panic!("it is planned") };
-        let told = (errors[0].field.as_str(), errors[0].message.contains("lab2 has a heartbeat interval of 500 ms"));
-        assert_eq!(told, ("election_millis", true), "{errors:?}");
+        let params = SettingsParams { cluster: context.record.id.clone(), settings, token: "20261125-ab12cd34".into() };
+        assert!(build_plan(&context, &params).expect("a plan").can_start());
+        sample::append(&mut context.members[1], "heartbeat-interval: 500\n");
+        let Err(PlanError::Invalid(errors)) = build_plan(&context, &params) else { panic!("it is planned") };
+        let actual = (errors[0].field.as_str(), errors[0].message.contains("lab2 has a heartbeat interval of 500 ms"));
+        assert_eq!(actual, ("election_millis", true), "{errors:?}");
     }
 
     #[test]
-    fn a_full_cluster_gets_a_higher_quota_and_nothing_else_and_no_canary_that_it_would_refuse() {
-        let with = |alarm: &str| {
-            let mut scene = sample::learner(4, "3.5.16");
-            if let Ok(seen) = &mut scene.seen {
-                seen.answers.values_mut().for_each(|a| a.status.errors = vec![format!("memberID:1 alarm:{alarm} ")]);
+    fn nospace_allows_only_a_quota_increase_without_a_test_write() {
+        let with_alarm = |alarm: &str| {
+            let mut context = sample::with_learner(4, "3.5.16");
+            if let Ok(observation) = &mut context.observation {
+                observation
+                    .statuses
+                    .values_mut()
+                    .for_each(|a| a.status.errors = vec![format!("memberID:1 alarm:{alarm} ")]);
             }
-            scene
+            context
         };
-        let plan = plan_of(&with("NOSPACE"));
-        assert!(plan.startable(), "{:?}", plan.checks);
+        let plan = plan_for(&with_alarm("NOSPACE"));
+        assert!(plan.can_start(), "{:?}", plan.checks);
         assert!(plan.warnings.iter().any(|warning| warning.ends_with("alarm disarm")), "{:?}", plan.warnings);
         assert!(!plan.effects().any(|effect| matches!(effect, Effect::Canary { .. })));
-        assert!(!plan_of(&with("CORRUPT")).startable());
-        let mut enough = with("NOSPACE");
-        enough.record.quota = Wide(4 << 30);
-        assert!(!plan_of(&enough).startable(), "it would be as full as before");
+        assert!(!plan_for(&with_alarm("CORRUPT")).can_start());
+        let mut same_quota = with_alarm("NOSPACE");
+        same_quota.record.quota = JsonU64(4 << 30);
+        assert!(!plan_for(&same_quota).can_start(), "it would be as full as before");
     }
 
     #[test]
-    fn other_settings_are_written_in_the_syntax_of_the_file_and_one_member_at_a_time() {
-        let scene = sample::scene(3, &[]);
+    fn extra_flags_use_the_file_syntax_and_roll_out_per_member() {
+        let context = sample::context(3, &[]);
         let plan = |name: &str, value: &str| {
             let settings =
                 ClusterSettings { flags: [(name.into(), value.into())].into(), ..ClusterSettings::default() };
-            compose(&scene, &SettingsParams { cluster: scene.record.id.clone(), settings, token: "tok".into() })
+            build_plan(&context, &SettingsParams { cluster: context.record.id.clone(), settings, token: "tok".into() })
         };
         let steps = plan("grpc-keepalive-timeout", "30s").expect("a plan").steps;
         let keys: Vec<&str> = steps.iter().map(|step| step.key.as_str()).collect();
@@ -229,7 +233,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_member_that_is_down_would_be_left_behind() {
-        assert!(!plan_of(&sample::scene(3, &[3])).startable());
+    fn rejects_a_settings_change_with_a_member_down() {
+        assert!(!plan_for(&sample::context(3, &[3])).can_start());
     }
 }

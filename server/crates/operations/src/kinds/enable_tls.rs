@@ -3,47 +3,53 @@
 
 mod stages;
 
-use super::tls::{Node, Restart, Survey, console_step, create_ca};
+use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca};
 use crate::{
     certificates::{MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY, Side, credentials_id, managed_files},
     config::MemberConfig,
     context::Planner,
-    effect::{Action, ClusterTarget, ClusterUpdate, Effect, LEARNER_PROMOTED, MemberCall, PkiWork},
+    effect::{Action, ClusterTarget, ClusterUpdate, Effect, LEARNER_PROMOTION_BUG, MemberCall, PkiWork},
     error::PlanError,
-    membership::{self, Seat},
+    membership::{self, ClusterMember},
     plan::{Plan, Step},
-    steps::Part,
+    steps::ReversibleActions,
 };
 use quorate_domain::{
     cluster::{ClusterMemberRecord, Scheme},
     names::split_url,
     operation::OperationKind,
     pki::CaSlot,
-    plan::{Check, Question, Verdict},
+    plan::{Check, Confirmation, Verdict},
     tls::TlsParams,
 };
 use stages::{Stages, https, is_plain, urls, uses_tls};
 use std::{collections::BTreeSet, net::IpAddr};
 
 pub(super) async fn plan(planner: &Planner, mut params: TlsParams) -> Result<Plan, PlanError> {
-    let survey = Survey::look(planner, &params.cluster).await?;
-    super::token(planner, &mut params.token)?;
-    compose(&survey, &params)
+    let survey = TlsSurvey::inspect(planner, &params.cluster).await?;
+    super::ensure_token(planner, &mut params.token)?;
+    build_plan(&survey, &params)
 }
 
-fn compose(survey: &Survey, params: &TlsParams) -> Result<Plan, PlanError> {
+fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError> {
     let mut plan = survey.plan(OperationKind::EnableTls, "enable TLS", params)?;
-    plan.checks.extend(survey.unread_checks(Verdict::Fail, "Every member needs a certificate. Fix this problem first"));
+    plan.checks
+        .extend(survey.unreadable_checks(Verdict::Fail, "Every member needs a certificate. Fix this problem first"));
     plan.checks.extend(survey.rolling_checks());
     plan.checks.extend(survey.ca_check(CaSlot::Current));
-    let initial_cluster = membership::initial_cluster(&survey.scene, &[], &[]).replace("=http://", "=https://");
+    let initial_cluster = membership::initial_cluster(&survey.context, &[], &[]).replace("=http://", "=https://");
     let mut members = Vec::new();
-    for (node, seat) in survey.nodes.iter().filter_map(|node| Some((node, survey.seat(node)?))) {
-        match Stages::of(&node.config, &seat.listed.client_urls, &https(&node.member.peer_url), &initial_cluster) {
-            Ok(stages) => members.push(Member { node, seat, stages }),
-            Err(why) => {
+    for (node, cluster_member) in survey.nodes.iter().filter_map(|node| Some((node, survey.cluster_member(node)?))) {
+        match Stages::new(
+            &node.config,
+            &cluster_member.listed.client_urls,
+            &https(&node.member.peer_url),
+            &initial_cluster,
+        ) {
+            Ok(stages) => members.push(MigratingMember { node, cluster_member, stages }),
+            Err(reason) => {
                 let advice = "Enabling TLS changes the member's settings. Fix this problem first";
-                plan.checks.push(Check::new("etcd_conf", node.name(), Verdict::Fail, why, advice));
+                plan.checks.push(Check::new("etcd_conf", node.name(), Verdict::Fail, reason, advice));
             }
         }
     }
@@ -52,7 +58,7 @@ fn compose(survey: &Survey, params: &TlsParams) -> Result<Plan, PlanError> {
     if members.is_empty() {
         return Ok(plan);
     }
-    let (target, records) = (survey.target(), survey.scene.records_without(&[]));
+    let (target, records) = (survey.target(), survey.context.records_without(&[]));
     let mut migration = Migration { survey, token: &params.token, target, records, steps: Vec::new() };
     migration.steps.extend(create_ca(survey, CaSlot::Current));
     migration.serve_both(&members);
@@ -61,84 +67,87 @@ fn compose(survey: &Survey, params: &TlsParams) -> Result<Plan, PlanError> {
     migration.close_http(&members);
     migration.verify("verify");
     plan.steps = migration.steps;
-    if plan.steps.iter().any(|step| step.waits.is_some()) {
+    if plan.steps.iter().any(|step| step.confirmation.is_some()) {
         let warning = "Every client needs a client certificate and HTTPS endpoints. The operation serves both kinds of \
                        client while it waits for you to move them";
         plan.warnings.push(warning.into());
     }
-    plan.confirm = survey.outage().then(|| survey.scene.record.name.clone());
+    plan.confirm = survey.outage().then(|| survey.context.record.name.clone());
     plan.expected_seconds = 3 * u32::try_from(plan.steps.len()).unwrap_or(1);
     Ok(plan)
 }
 
-struct Member<'a> {
+struct MigratingMember<'a> {
     node: &'a Node,
-    seat: &'a Seat,
+    cluster_member: &'a ClusterMember,
     stages: Stages,
 }
 
-impl Member<'_> {
+impl MigratingMember<'_> {
     fn needs_files(&self) -> bool {
         [Side::Client, Side::Peer].into_iter().any(|side| !uses_tls(&self.node.config, side))
     }
 
     fn has_plain_peer_url(&self) -> bool {
-        self.seat.listed.peer_urls.iter().any(|url| is_plain(url))
+        self.cluster_member.listed.peer_urls.iter().any(|url| is_plain(url))
     }
 
     /// The names for its certificate. A peer verifies the source address of a connection, which can be any address of the host.
     fn names(&self) -> Vec<String> {
-        let (node, listed) = (self.node, &self.seat.listed);
+        let (node, listed) = (self.node, &self.cluster_member.listed);
         let listeners = ["listen-client-urls", "listen-peer-urls"].map(|name| urls(&node.config, name)).concat();
-        let all = listed.client_urls.iter().chain(&listed.peer_urls).chain(&listeners).chain([&node.member.client_url]);
-        let hosts = all.filter(|url| url.starts_with("http")).filter_map(|url| Some(split_url(url).ok()?.0));
+        let all_urls =
+            listed.client_urls.iter().chain(&listed.peer_urls).chain(&listeners).chain([&node.member.client_url]);
+        let hosts = all_urls.filter(|url| url.starts_with("http")).filter_map(|url| Some(split_url(url).ok()?.0));
         let addresses = node.host.facts.iter().flat_map(|facts| facts.addresses.clone());
         let mut names: BTreeSet<String> = hosts.chain(addresses).collect();
         names.extend([node.host.address.as_str(), "localhost", "127.0.0.1"].map(str::to_owned));
         names.into_iter().filter(|name| !name.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())).collect()
     }
 
-    fn peer_check(&self, survey: &Survey) -> Option<Check> {
-        let peer_urls = &self.seat.listed.peer_urls;
-        let learners_are_safe = survey.scene.seen.as_ref().is_ok_and(|seen| seen.updates_learners_safely());
-        let (name, answer, advice) = if !self.has_plain_peer_url() {
+    fn peer_check(&self, survey: &TlsSurvey) -> Option<Check> {
+        let peer_urls = &self.cluster_member.listed.peer_urls;
+        let learners_are_safe =
+            survey.context.observation.as_ref().is_ok_and(|observation| observation.updates_learners_safely());
+        let (name, message, advice) = if !self.has_plain_peer_url() {
             return None;
         } else if peer_urls.len() > 1 {
-            let answer = format!("the member has several peer URLs: {}", peer_urls.join(", "));
-            ("urls", answer, "Remove all but one with etcdctl member update")
-        } else if !membership::votes(self.seat) && !learners_are_safe {
-            let answer = format!("the member is a learner, and {LEARNER_PROMOTED}");
-            ("learner", answer, "Promote or remove the learner first")
+            let message = format!("the member has several peer URLs: {}", peer_urls.join(", "));
+            ("urls", message, "Remove all but one with etcdctl member update")
+        } else if !membership::is_voter(self.cluster_member) && !learners_are_safe {
+            let message = format!("the member is a learner, and {LEARNER_PROMOTION_BUG}");
+            ("learner", message, "Promote or remove the learner first")
         } else {
             return None;
         };
-        Some(Check::new(name, self.node.name(), Verdict::Fail, answer, advice))
+        Some(Check::new(name, self.node.name(), Verdict::Fail, message, advice))
     }
 
     /// An existing certificate must come from the console's CA if new certificates replace it or must work together with it.
-    fn ca_check(&self, survey: &Survey) -> Option<Check> {
+    fn ca_check(&self, survey: &TlsSurvey) -> Option<Check> {
         let (files, config) = (&self.node.files, &self.node.config);
         let paths = files.pairs.iter().flat_map(|pair| [&pair.certificate, &pair.key]);
         let mut paths = paths.chain(files.trust.iter().map(|file| &file.path));
         let overwritten = self.needs_files()
             && paths.any(|path| [MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY].contains(&path.as_str()));
         let incomplete = |side: Side| {
-            let console = side == Side::Client && survey.scene.record.scheme == Scheme::Http;
+            let console = side == Side::Client && survey.context.record.scheme == Scheme::Http;
             console || survey.nodes.iter().any(|node| !uses_tls(&node.config, side))
         };
         let affected = |side: &Side| uses_tls(config, *side) && (overwritten || incomplete(*side));
-        let own =
+        let issued_by_console_ca =
             |pem: &str| survey.pki.current.as_ref().is_some_and(|ca| quorate_pki::trusts(&ca.pem, pem, survey.now));
-        let pair = files.pairs.iter().find(|pair| pair.sides.iter().any(affected) && !own(&pair.info.pem))?;
-        let answer =
+        let pair =
+            files.pairs.iter().find(|pair| pair.sides.iter().any(affected) && !issued_by_console_ca(&pair.info.pem))?;
+        let message =
             format!("{} was issued by \"{}\", which is not the console's CA", pair.certificate, pair.info.issuer);
-        Some(Check::new("certificate", self.node.name(), Verdict::Fail, answer, "Import that CA on the Security tab"))
+        Some(Check::new("certificate", self.node.name(), Verdict::Fail, message, "Import that CA on the Security tab"))
     }
 }
 
 /// The steps so far, and the members as those steps leave them.
 struct Migration<'a> {
-    survey: &'a Survey,
+    survey: &'a TlsSurvey,
     token: &'a str,
     target: ClusterTarget,
     records: Vec<ClusterMemberRecord>,
@@ -146,26 +155,27 @@ struct Migration<'a> {
 }
 
 impl Migration<'_> {
-    fn restart<'r>(&'r self, member: &Member<'r>, after: &'r ClusterTarget) -> Restart<'r> {
-        let (node, seat, outage) = (member.node, member.seat, self.survey.outage());
-        Restart { node, seat, before: &self.target, after, outage, token: self.token }
+    fn restart<'r>(&'r self, member: &MigratingMember<'r>, after: &'r ClusterTarget) -> Restart<'r> {
+        let (node, cluster_member, outage) = (member.node, member.cluster_member, self.survey.outage());
+        Restart { node, member: cluster_member, before: &self.target, after, outage, token: self.token }
     }
 
     fn verify(&mut self, key: &str) {
-        let step = membership::verify_step(&self.target, &[], &self.survey.scene.learners(), self.token);
+        let step = membership::verify_step(&self.target, &[], &self.survey.context.learner_names(), self.token);
         self.steps.push(Step { key: key.into(), ..step });
     }
 
-    fn serve_both(&mut self, members: &[Member]) {
+    fn serve_both(&mut self, members: &[MigratingMember]) {
         for member in members {
             let Node { config, .. } = member.node;
-            let (name, mut part) = (member.node.name(), member.stages.both.write(config, self.token));
+            let (name, mut work) = (member.node.name(), member.stages.dual_protocol.write(config, self.token));
             if member.needs_files() {
-                part = managed_files(name, &member.names(), &config.user, &config.group, self.token).then(part);
+                work = managed_files(name, &member.names(), &config.user, &config.group, self.token).then(work);
             }
-            if !part.actions.is_empty() {
+            if !work.actions.is_empty() {
                 let title = format!("Configure TLS on {name} and restart it");
-                let step = self.restart(member, &self.target).step("serve_both", title, Part::default(), part);
+                let step =
+                    self.restart(member, &self.target).step("serve_both", title, ReversibleActions::default(), work);
                 self.steps.push(step);
             }
         }
@@ -173,7 +183,7 @@ impl Migration<'_> {
 
     /// The console's credentials and URLs change together: with a CA, it sends no password over HTTP.
     fn move_console(&mut self) {
-        let (record, pki) = (&self.survey.scene.record, &self.survey.pki);
+        let (record, pki) = (&self.survey.context.record, &self.survey.pki);
         let access = record.access.clone().unwrap_or_else(|| credentials_id(&record.name, self.token));
         let before = self.records.clone();
         self.records.iter_mut().for_each(|member| member.client_url = https(&member.client_url));
@@ -182,9 +192,9 @@ impl Migration<'_> {
             return;
         }
         self.target.access = Some(access.clone());
-        let credentials = |issuer: Option<CaSlot>, also: &str| {
+        let credentials = |issuer: Option<CaSlot>, extra_pem: &str| {
             let (access, trust) = (access.clone(), issuer.into_iter().collect());
-            Action::from(PkiWork::ConsoleCredentials { access, issuer, trust, also: also.into() })
+            Action::from(PkiWork::ConsoleCredentials { access, issuer, trust, extra_pem: extra_pem.into() })
         };
         let update = |scheme: Scheme, members: Vec<ClusterMemberRecord>| {
             let (scheme, members, access) = (Some(scheme), Some(members), Some(access.clone()));
@@ -196,91 +206,97 @@ impl Migration<'_> {
         self.verify("verify_https");
     }
 
-    fn move_peers(&mut self, members: &[Member]) {
+    fn move_peers(&mut self, members: &[MigratingMember]) {
         for member in members {
-            let Stages { both, peers, .. } = &member.stages;
+            let Stages { dual_protocol: both, peer_tls: peers, .. } = &member.stages;
             if !member.has_plain_peer_url() && both == peers {
                 continue;
             }
-            let (who, mut after, mut records) = (member.seat.member(), self.target.clone(), self.records.clone());
-            let url = https(&who.peer_url);
-            after.members.iter_mut().filter(|m| m.name == who.name).for_each(|m| m.peer_url.clone_from(&url));
-            records.iter_mut().filter(|m| m.name == who.name).for_each(|m| m.peer_url.clone_from(&url));
+            let (member_ref, mut after, mut records) =
+                (member.cluster_member.member_ref(), self.target.clone(), self.records.clone());
+            let url = https(&member_ref.peer_url);
+            after.members.iter_mut().filter(|m| m.name == member_ref.name).for_each(|m| m.peer_url.clone_from(&url));
+            records.iter_mut().filter(|m| m.name == member_ref.name).for_each(|m| m.peer_url.clone_from(&url));
             let update = |to: &str, records: &[ClusterMemberRecord]| {
-                let call = MemberCall::UpdatePeer { member: who.clone(), to: to.into(), outage: self.survey.outage() };
-                vec![membership::call(&self.target, call), ClusterUpdate::members(records.to_vec())]
+                let call =
+                    MemberCall::UpdatePeer { member: member_ref.clone(), to: to.into(), outage: self.survey.outage() };
+                vec![membership::call_action(&self.target, call), ClusterUpdate::members(records.to_vec())]
             };
-            let in_etcd = Part { actions: update(&url, &records), undo: update(&who.peer_url, &self.records) };
-            let title = format!("Change the peer URL of {} to HTTPS and restart it", who.name);
-            let step = self.restart(member, &after).step("peers", title, in_etcd, rewrite(both, peers));
+            let etcd_changes = ReversibleActions {
+                actions: update(&url, &records),
+                undo: update(&member_ref.peer_url, &self.records),
+            };
+            let title = format!("Change the peer URL of {} to HTTPS and restart it", member_ref.name);
+            let step = self.restart(member, &after).step("peers", title, etcd_changes, rewrite(both, peers));
             self.steps.push(step);
             (self.target, self.records) = (after, records);
         }
     }
 
-    fn close_http(&mut self, members: &[Member]) {
-        let mut question = Some(Question {
+    fn close_http(&mut self, members: &[MigratingMember]) {
+        let mut confirmation = Some(Confirmation {
             label: "Close plain HTTP".into(),
-            sentence: format!(
+            prompt: format!(
                 "The members serve HTTP and HTTPS. Give every client a certificate from the Security tab, and switch it to \
                  {}. Restart Patroni for this change. When you continue, clients that still use HTTP lose access.",
                 self.target.endpoints()
             ),
         });
-        for member in members.iter().filter(|member| member.stages.peers != member.stages.closed) {
+        for member in members.iter().filter(|member| member.stages.peer_tls != member.stages.https_only) {
             let title = format!("Close plain HTTP on {} and restart it", member.node.name());
-            let part = rewrite(&member.stages.peers, &member.stages.closed);
-            let step = self.restart(member, &self.target).step("close_http", title, Part::default(), part);
-            self.steps.push(Step { waits: question.take(), ..step });
+            let work = rewrite(&member.stages.peer_tls, &member.stages.https_only);
+            let step = self.restart(member, &self.target).step("close_http", title, ReversibleActions::default(), work);
+            self.steps.push(Step { confirmation: confirmation.take(), ..step });
         }
     }
 }
 
-fn rewrite(from: &MemberConfig, to: &MemberConfig) -> Part {
-    Part { actions: to.overwrite(from), undo: from.overwrite(to) }
+fn rewrite(from: &MemberConfig, to: &MemberConfig) -> ReversibleActions {
+    ReversibleActions { actions: to.overwrite(from), undo: from.overwrite(to) }
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
     use crate::{
-        kinds::tls::sample::{keys, plain, refusal, secured},
+        kinds::tls::sample::{failure_text, keys, plain, secured},
         membership::sample,
     };
 
-    fn plan_of(survey: &Survey) -> Plan {
-        compose(survey, &TlsParams { cluster: survey.scene.record.id.clone(), token: "tok".into() }).expect("a plan")
+    fn plan_for(survey: &TlsSurvey) -> Plan {
+        build_plan(survey, &TlsParams { cluster: survey.context.record.id.clone(), token: "tok".into() })
+            .expect("a plan")
     }
 
     pub(crate) fn sample_plan() -> Plan {
-        plan_of(&plain(sample::scene(3, &[])))
+        plan_for(&plain(sample::context(3, &[])))
     }
 
     #[test]
-    fn the_user_is_asked_after_everything_but_the_clients_has_moved() {
-        let plan = plan_of(&plain(sample::scene(2, &[])));
+    fn confirmation_comes_before_closing_plain_http() {
+        let plan = plan_for(&plain(sample::context(2, &[])));
         let expected = "create_ca serve_both_lab2 serve_both_lab1 console verify_https peers_lab2 peers_lab1 \
                         close_http_lab2 close_http_lab1 verify";
         assert_eq!(keys(&plan), expected);
-        assert_eq!(plan.steps.iter().position(|step| step.waits.is_some()), Some(7));
-        assert!(plan.startable() && plan.confirm.is_some(), "{:?}", plan.checks);
+        assert_eq!(plan.steps.iter().position(|step| step.confirmation.is_some()), Some(7));
+        assert!(plan.can_start() && plan.confirm.is_some(), "{:?}", plan.checks);
         assert_eq!(sample_plan().confirm, None);
     }
 
     #[test]
-    fn a_member_that_is_down_or_would_be_promoted_is_refused() {
-        assert!(refusal(&plan_of(&plain(sample::scene(5, &[5])))).contains("not healthy"));
-        assert!(refusal(&plan_of(&plain(sample::learner(4, "3.5.16")))).contains("silently promotes"));
-        assert_eq!(refusal(&plan_of(&plain(sample::learner(4, "3.5.31")))), "");
+    fn rejects_a_member_that_is_down_or_would_be_promoted() {
+        assert!(failure_text(&plan_for(&plain(sample::context(5, &[5])))).contains("not healthy"));
+        assert!(failure_text(&plan_for(&plain(sample::with_learner(4, "3.5.16")))).contains("silently promotes"));
+        assert_eq!(failure_text(&plan_for(&plain(sample::with_learner(4, "3.5.31")))), "");
     }
 
     #[test]
-    fn a_member_that_already_serves_tls_needs_the_same_ca() {
+    fn member_that_already_serves_tls_needs_the_same_ca() {
         let mut survey = secured();
         let listener = [("listen-client-urls", Some("https://10.77.0.12:2379".to_owned()))];
         survey.nodes[0].config = survey.nodes[0].config.with(&listener).expect("editable");
-        assert_eq!(refusal(&plan_of(&survey)), "");
+        assert_eq!(failure_text(&plan_for(&survey)), "");
         survey.pki.current = None;
-        assert!(refusal(&plan_of(&survey)).contains("Import that CA"));
+        assert!(failure_text(&plan_for(&survey)).contains("Import that CA"));
     }
 }

@@ -6,12 +6,12 @@ use super::restore_in_place::settings;
 use crate::{
     config::{ConfigFile, MemberConfig},
     context::Planner,
-    effect::{Action, ClusterTarget, Condition, Effect, HostPart, Place},
+    effect::{Action, ClusterTarget, Condition, Effect, HostCleanup, LaneLocation},
     error::PlanError,
     plan::{Lane, Plan, Step},
     provision::login,
     steps::{
-        Part, hold,
+        ReversibleActions, hold,
         retire::{Retirement, no_unit},
         service,
     },
@@ -31,25 +31,25 @@ const DEADLINE: Duration = Duration::from_secs(10);
 const KIND: OperationKind = OperationKind::FinishRemoval;
 
 /// What lies on the host.
-struct Found {
+struct LeftoverState {
     /// Its configuration; none if systemd does not know the unit.
     config: Option<MemberConfig>,
     /// The data directory holds `member/`.
-    data: bool,
+    has_data: bool,
     /// Its unit is active: etcd tells systemd so once it follows a leader, which one that was removed never does again.
     serving: bool,
     /// An operation that did not end keeps its etcd from starting.
     held: bool,
     /// Tokens beside the task's own that the cluster's members had before they went on without this one.
-    own_tokens: Vec<String>,
+    earlier_tokens: Vec<String>,
 }
 
 /// What the cluster says of the removed member.
-enum Listed {
+enum MembershipStatus {
     /// Not a member.
-    No,
+    NotMember,
     /// A member with its peer URL.
-    Again,
+    Rejoined,
     /// Its members are not confirmed, and why.
     Unknown(String),
     /// The console does not manage the cluster any more.
@@ -57,62 +57,69 @@ enum Listed {
 }
 
 pub(super) async fn plan(planner: &Planner, params: FinishRemovalParams) -> Result<Plan, PlanError> {
-    let gone = || PlanError::field("task", format!("Task {} no longer exists", params.task));
-    let task = planner.inventory.host_task(&params.task).await?.ok_or_else(gone)?;
-    let host = planner.inventory.host(&task.host).await?.ok_or_else(gone)?;
-    let close = HostPart::from(&task);
-    let (lies, listed) = tokio::join!(as_it_lies(planner, &host, task.clone()), listed(planner, &task));
-    let (task, mut found) = match lies {
-        Ok(lies) => {
-            let found = look(planner, &host, &lies).await;
-            (lies, found)
+    let task_not_found = || PlanError::field("task", format!("Task {} no longer exists", params.task));
+    let task = planner.inventory.host_task(&params.task).await?.ok_or_else(task_not_found)?;
+    let host = planner.inventory.host(&task.host).await?.ok_or_else(task_not_found)?;
+    let cleanup = HostCleanup::from(&task);
+    let (resolved_task, membership) =
+        tokio::join!(with_discovered_layout(planner, &host, task.clone()), membership_status(planner, &task));
+    let (task, mut state) = match resolved_task {
+        Ok(resolved_task) => {
+            let state = inspect_host(planner, &host, &resolved_task).await;
+            (resolved_task, state)
         }
-        Err(why) => (task, Err(why)),
+        Err(reason) => (task, Err(reason)),
     };
     // A rescue that got stuck may have given its token to some, and another one have gone on without them.
-    if let Ok(found) = &mut found
-        && task.rescued
+    if let Ok(state) = &mut state
+        && task.fences_member
     {
-        found.own_tokens = planner.inventory.tokens_before(&task).await?;
+        state.earlier_tokens = planner.inventory.earlier_cluster_tokens(&task).await?;
     }
-    let listed = listed?;
-    compose(&params, &task, close, &host, &found, &listed)
+    let membership = membership?;
+    build_plan(&params, &task, cleanup, &host, &state, &membership)
 }
 
-fn compose(
+fn build_plan(
     params: &FinishRemovalParams,
     task: &HostTask,
-    close: HostPart,
+    cleanup: HostCleanup,
     host: &HostSummary,
-    found: &Result<Found, String>,
-    listed: &Listed,
+    state: &Result<LeftoverState, String>,
+    membership: &MembershipStatus,
 ) -> Result<Plan, PlanError> {
-    let place = Place::of(host);
-    let close = Part { actions: vec![Effect::CloseHostTask(close).into()], undo: Vec::new() };
-    let wal_dir = found.as_ref().ok().and_then(|found| settings::wal_dir(found.config.as_ref()?));
+    let location = LaneLocation::for_host(host);
+    let cleanup = ReversibleActions { actions: vec![Effect::CloseHostTask(cleanup).into()], undo: Vec::new() };
+    let wal_dir = state.as_ref().ok().and_then(|state| settings::wal_dir(state.config.as_ref()?));
     let (unit, data_dir) = (&task.layout.unit, &task.data_dir);
-    let mut rest = Retirement { unit, data_dir, wal_dir: wal_dir.as_deref(), token: &task.token }.part();
-    if let Ok(found) = found {
-        rest.actions = [unchanged(unit, found), rest.actions].concat();
+    let mut retirement = Retirement { unit, data_dir, wal_dir: wal_dir.as_deref(), token: &task.token }.actions();
+    if let Ok(state) = state {
+        retirement.actions = [unchanged_config_guards(unit, state), retirement.actions].concat();
         // It is disabled and without data: what held it would only be in the way of a new member.
-        rest.actions.extend(found.held.then(|| hold::lift(&task.layout.unit)).into_iter().flatten());
+        retirement.actions.extend(state.held.then(|| hold::lift(&task.layout.unit)).into_iter().flatten());
     }
-    let rest = Lane { diagnose: vec![service::journal(&task.layout.unit)], ..Lane::at(place.clone(), rest) };
-    let on = if task.member == host.name { String::new() } else { format!(" on {}", host.name) };
+    let retirement =
+        Lane { diagnose: vec![service::journal(&task.layout.unit)], ..Lane::new(location.clone(), retirement) };
+    let host_suffix = if task.member == host.name { String::new() } else { format!(" on {}", host.name) };
     Ok(Plan {
         kind: KIND.name().into(),
         kind_version: KIND.traits().version,
-        title: format!("{}: finish the removal of {}{on}", task.cluster_name, task.member),
-        params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
+        title: format!("{}: finish the removal of {}{host_suffix}", task.cluster_name, task.member),
+        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
         // It is about a host only: a cluster must not wait for somebody who left it.
         cluster: None,
         cluster_name: String::new(),
         hosts: vec![host.id.clone()],
         steps: vec![
-            Step::of("lay_to_rest", "Stop and disable etcd, and move its data aside", vec![rest]),
-            Step::of("close_task", "Mark the removal as finished", vec![Lane::at(place, close)]),
+            Step::new("lay_to_rest", "Stop and disable etcd, and move its data aside", vec![retirement]),
+            Step::new("close_task", "Mark the removal as finished", vec![Lane::new(location, cleanup)]),
         ],
-        checks: vec![contact(host, found), free(host), listed.check(task), whose(task, host, found)],
+        checks: vec![
+            contact_check(host, state),
+            free_host_check(host),
+            membership.check(task),
+            identity_check(task, host, state),
+        ],
         warnings: Vec::new(),
         notes: vec![
             "The data is moved aside on the host, not deleted. Binaries and configuration are kept.".into(),
@@ -128,17 +135,17 @@ fn compose(
 }
 
 /// The task with its member's layout, which is discovered now if the host was registered after the adoption.
-async fn as_it_lies(planner: &Planner, host: &HostSummary, task: HostTask) -> Result<HostTask, String> {
-    if task.layout.steerable().is_ok() && !task.data_dir.is_empty() {
+async fn with_discovered_layout(planner: &Planner, host: &HostSummary, task: HostTask) -> Result<HostTask, String> {
+    if task.layout.check_controllable().is_ok() && !task.data_dir.is_empty() {
         return Ok(task);
     }
     let (layout, data_dir) = planner.discover_member(host, std::slice::from_ref(&task.peer_url)).await?;
-    layout.steerable()?;
+    layout.check_controllable()?;
     Ok(HostTask { layout, data_dir, ..task })
 }
 
 /// Looks at the host. What cannot be seen is an error in words.
-async fn look(planner: &Planner, host: &HostSummary, task: &HostTask) -> Result<Found, String> {
+async fn inspect_host(planner: &Planner, host: &HostSummary, task: &HostTask) -> Result<LeftoverState, String> {
     let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
     let load = run(&connection, &["systemctl", "show", "--property=LoadState", &task.layout.unit]).await?;
     let data = run(&connection, &["test", "-e", &format!("{}/member", task.data_dir)]).await?;
@@ -148,7 +155,13 @@ async fn look(planner: &Planner, host: &HostSummary, task: &HostTask) -> Result<
         true => None,
         false => Some(MemberConfig::read(&connection, &task.layout.unit).await?),
     };
-    Ok(Found { config, data: data.0 == 0, serving: active.0 == 0, held: held.0 == 0, own_tokens: Vec::new() })
+    Ok(LeftoverState {
+        config,
+        has_data: data.0 == 0,
+        serving: active.0 == 0,
+        held: held.0 == 0,
+        earlier_tokens: Vec::new(),
+    })
 }
 
 async fn run(host: &Host, argv: &[&str]) -> Result<(i32, String), String> {
@@ -158,51 +171,55 @@ async fn run(host: &Host, argv: &[&str]) -> Result<(i32, String), String> {
 }
 
 /// Asks the cluster whether the member came back to it by another way than the console.
-async fn listed(planner: &Planner, task: &HostTask) -> Result<Listed, PlanError> {
-    let Some(record) = planner.inventory.cluster(&task.cluster).await? else { return Ok(Listed::Unmanaged) };
+async fn membership_status(planner: &Planner, task: &HostTask) -> Result<MembershipStatus, PlanError> {
+    let Some(record) = planner.inventory.cluster(&task.cluster).await? else { return Ok(MembershipStatus::Unmanaged) };
     Ok(match planner.observe(&ClusterTarget::from(&record)).await {
-        Ok(seen) if seen.list.members.iter().any(|m| m.peer_urls.contains(&task.peer_url)) => Listed::Again,
-        Ok(_) => Listed::No,
-        Err(why) => Listed::Unknown(why),
+        Ok(observation) if observation.list.members.iter().any(|m| m.peer_urls.contains(&task.peer_url)) => {
+            MembershipStatus::Rejoined
+        }
+        Ok(_) => MembershipStatus::NotMember,
+        Err(reason) => MembershipStatus::Unknown(reason),
     })
 }
 
-impl Listed {
+impl MembershipStatus {
     fn check(&self, task: &HostTask) -> Check {
         let HostTask { cluster_name: cluster, member, peer_url, .. } = task;
-        let (verdict, answer, advice) = match self {
-            Self::No => (Verdict::Pass, format!("{cluster} has no member with peer URL {peer_url}"), ""),
-            Self::Again => (
+        let (verdict, message, advice) = match self {
+            Self::NotMember => (Verdict::Pass, format!("{cluster} has no member with peer URL {peer_url}"), ""),
+            Self::Rejoined => (
                 Verdict::Fail,
                 format!("{cluster} has a member with peer URL {peer_url} again"),
                 "Leave the member running and discard this task",
             ),
             // The rescued cluster may be down still; who is behind it must not wait for that.
-            Self::Unknown(_) if task.rescued => {
+            Self::Unknown(_) if task.fences_member => {
                 (Verdict::Pass, format!("a user excluded {member} from {cluster} during quorum recovery"), "")
             }
-            Self::Unknown(why) => (Verdict::Fail, why.clone(), "Bring the cluster's members back online first"),
+            Self::Unknown(reason) => (Verdict::Fail, reason.clone(), "Bring the cluster's members back online first"),
             Self::Unmanaged => (
                 Verdict::Warn,
                 format!("cannot check whether {member} has rejoined, because the console no longer manages {cluster}"),
                 "Check the member list manually before you start",
             ),
         };
-        Check::new("not_a_member", member, verdict, answer, advice)
+        Check::new("not_a_member", member, verdict, message, advice)
     }
 }
 
-fn contact(host: &HostSummary, found: &Result<Found, String>) -> Check {
-    let (verdict, answer) = match found {
+fn contact_check(host: &HostSummary, state: &Result<LeftoverState, String>) -> Check {
+    let (verdict, message) = match state {
         Ok(_) => (Verdict::Pass, "reachable"),
-        Err(why) => (Verdict::Fail, why.as_str()),
+        Err(reason) => (Verdict::Fail, reason.as_str()),
     };
-    Check::new("contact", &host.name, verdict, answer, "The console retries until the host is back online")
+    Check::new("contact", &host.name, verdict, message, "The console retries until the host is back online")
 }
 
-fn free(host: &HostSummary) -> Check {
-    let (verdict, answer, advice) = match (&host.operation, &host.cluster) {
-        (Some(by), _) => (Verdict::Fail, format!("locked by operation {by}"), "Wait for that operation to finish"),
+fn free_host_check(host: &HostSummary) -> Check {
+    let (verdict, message, advice) = match (&host.operation, &host.cluster) {
+        (Some(operation), _) => {
+            (Verdict::Fail, format!("locked by operation {operation}"), "Wait for that operation to finish")
+        }
         (None, Some(_)) => (
             Verdict::Fail,
             "hosts a cluster member again".to_owned(),
@@ -210,23 +227,23 @@ fn free(host: &HostSummary) -> Check {
         ),
         (None, None) => (Verdict::Pass, "not used by an operation or a cluster".to_owned(), ""),
     };
-    Check::new("free_host", &host.name, verdict, answer, advice)
+    Check::new("free_host", &host.name, verdict, message, advice)
 }
 
 /// Whether what lies there is the removed member's.
-fn whose(task: &HostTask, host: &HostSummary, found: &Result<Found, String>) -> Check {
+fn identity_check(task: &HostTask, host: &HostSummary, state: &Result<LeftoverState, String>) -> Check {
     let advice = "Check the host manually. Stop etcd if it is the removed member, then discard this task";
-    let check = |verdict, answer: String| Check::new("whose_etcd", &host.name, verdict, answer, advice);
-    let Ok(found) = found else { return check(Verdict::Fail, "cannot inspect the host".into()) };
+    let check = |verdict, message: String| Check::new("whose_etcd", &host.name, verdict, message, advice);
+    let Ok(state) = state else { return check(Verdict::Fail, "cannot inspect the host".into()) };
     // With others that are back it can have the old quorum: that is what a fence is for. Its configuration says whose it is.
-    if found.serving && !task.rescued {
+    if state.serving && !task.fences_member {
         return check(
             Verdict::Fail,
             "etcd is serving requests, which a removed member cannot do; it may belong to another cluster".into(),
         );
     }
-    let Some(config) = &found.config else {
-        return if found.data {
+    let Some(config) = &state.config else {
+        return if state.has_data {
             check(
                 Verdict::Fail,
                 format!("cannot identify the data in {}: {} not found", task.data_dir, task.layout.unit),
@@ -237,15 +254,15 @@ fn whose(task: &HostTask, host: &HostSummary, found: &Result<Found, String>) -> 
     };
     let (path, name, data_dir) = (&config.main_file().path, settings::name(config), settings::data_dir(config));
     let urls = config.get("initial-advertise-peer-urls").unwrap_or_default();
-    let own_url = urls.split(',').any(|url| url.trim().trim_end_matches('/') == task.peer_url.trim_end_matches('/'));
+    let same_url = urls.split(',').any(|url| url.trim().trim_end_matches('/') == task.peer_url.trim_end_matches('/'));
     let token = config.get("initial-cluster-token").unwrap_or("etcd-cluster");
-    let known = || found.own_tokens.iter().any(|own| own == token);
-    let same_cluster = task.cluster_token.is_empty() || token == task.cluster_token || known();
+    let is_earlier_token = || state.earlier_tokens.iter().any(|earlier| earlier == token);
+    let same_cluster = task.cluster_token.is_empty() || token == task.cluster_token || is_earlier_token();
     if !same_cluster {
-        let answer = format!("{path} has cluster token {token}, which does not belong to {}", task.cluster_name);
-        return check(Verdict::Fail, answer);
+        let message = format!("{path} has cluster token {token}, which does not belong to {}", task.cluster_name);
+        return check(Verdict::Fail, message);
     }
-    if name == task.member && Path::new(&data_dir) == Path::new(&task.data_dir) && own_url {
+    if name == task.member && Path::new(&data_dir) == Path::new(&task.data_dir) && same_url {
         return check(Verdict::Pass, format!("{}, {urls}, data in {}", task.member, task.data_dir));
     }
     check(
@@ -258,20 +275,20 @@ fn whose(task: &HostTask, host: &HostSummary, found: &Result<Found, String>) -> 
 }
 
 /// Goes on only while the configuration says what it said at the review: a retry can be days later.
-fn unchanged(unit: &str, found: &Found) -> Vec<Action> {
+fn unchanged_config_guards(unit: &str, state: &LeftoverState) -> Vec<Action> {
     let guard = |subject: &str, condition: Condition| {
         let otherwise = format!(
             "{subject} has changed since the review. Choose Finish manually and check which cluster this etcd belongs to"
         );
         Action::from(Effect::Guard { condition, otherwise })
     };
-    let same = |file: &ConfigFile| {
+    let checksum_guard = |file: &ConfigFile| {
         let argv = vec!["sha256sum".to_owned(), file.path.clone()];
         let text = format!("{}  {}", hex::encode(Sha256::digest(file.text.as_bytes())), file.path);
         guard(&file.path, Condition::Prints { argv, text })
     };
-    match &found.config {
-        Some(config) => config.files().iter().map(same).collect(),
+    match &state.config {
+        Some(config) => config.files().iter().map(checksum_guard).collect(),
         None => vec![guard(unit, no_unit(unit))],
     }
 }

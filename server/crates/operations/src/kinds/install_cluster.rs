@@ -9,7 +9,7 @@ use crate::{
     effect::{ClusterTarget, MemberTarget},
     error::PlanError,
     plan::Plan,
-    provision::{self, Blueprint, Provision, Resolved, Survey, login, same_machine},
+    provision::{self, Blueprint, Provision, ResolvedRelease, Survey, login, same_machine_checks},
 };
 use quorate_domain::{
     cluster::Scheme,
@@ -19,20 +19,20 @@ use quorate_domain::{
     operation::OperationKind,
     plan::{Check, Verdict},
     quorum::Tolerance,
-    version::Severity,
+    version::IssueSeverity,
 };
 
 mod steps;
 
-pub(super) use steps::{agreement, certificate_authority, registration, verify, write_files};
+pub(super) use steps::{agreement_step, certificate_authority, register_step, verify_step, write_files};
 
 const KIND: OperationKind = OperationKind::InstallCluster;
 
 pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Plan, PlanError> {
-    let Seen { params, hosts, survey, release } = look(planner, params).await?;
+    let InstallInspection { params, hosts, survey, release } = inspect(planner, params).await?;
     let mut checks = survey.checks(&params, &hosts);
     checks.extend(release.checks.iter().cloned());
-    checks.extend(same_machine(&hosts));
+    checks.extend(same_machine_checks(&hosts));
     checks.extend(backup_check(planner, &params).await);
     let target = target(&params);
     Ok(Plan {
@@ -51,37 +51,37 @@ pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Pla
         class: KIND.traits().class,
         confirm: None,
         logins: hosts.iter().map(login).collect(),
-        params: serde_json::to_value(&params).map_err(|e| PlanError::Shape(e.to_string()))?,
+        params: serde_json::to_value(&params).map_err(|e| PlanError::Malformed(e.to_string()))?,
     })
 }
 
 /// Fresh hosts as they were found, with parameters that are complete.
-pub(super) struct Seen {
+pub(super) struct InstallInspection {
     pub params: InstallParams,
     pub hosts: Vec<HostSummary>,
     pub survey: Survey,
-    pub release: Resolved,
+    pub release: ResolvedRelease,
 }
 
 /// Looks at the hosts and completes the parameters.
 ///
 /// # Errors
 /// Parameters that cannot be right, or the store failed.
-pub(super) async fn look(planner: &Planner, params: InstallParams) -> Result<Seen, PlanError> {
+pub(super) async fn inspect(planner: &Planner, params: InstallParams) -> Result<InstallInspection, PlanError> {
     let errors = params.validate();
     if !errors.is_empty() {
         return Err(PlanError::Invalid(errors));
     }
-    let hosts = provision::hosts_of(planner, &params.members).await?;
+    let hosts = provision::load_hosts(planner, &params.members).await?;
     let blueprints = vec![Blueprint::standard(&params.data_dir); hosts.len()];
-    let survey = provision::look(planner, &params, &hosts, blueprints).await;
-    let params = complete(planner, params, &hosts, &survey)?;
-    if planner.inventory.cluster_named(&params.name).await? {
+    let survey = provision::survey_hosts(planner, &params, &hosts, blueprints).await;
+    let params = complete_params(planner, params, &hosts, &survey)?;
+    if planner.inventory.cluster_name_exists(&params.name).await? {
         let message = format!("A cluster named {} already exists. Choose another name", params.name);
         return Err(PlanError::field("name", message));
     }
     let release = provision::resolve(&params, &survey).await;
-    Ok(Seen { params, hosts, survey, release })
+    Ok(InstallInspection { params, hosts, survey, release })
 }
 
 /// A warning if a daily backup is requested and no storage can take it.
@@ -103,13 +103,13 @@ fn title(params: &InstallParams) -> String {
 }
 
 /// Fills in every default and generated value, then validates the whole once more.
-fn complete(
+fn complete_params(
     planner: &Planner,
     mut params: InstallParams,
     hosts: &[HostSummary],
     survey: &Survey,
 ) -> Result<InstallParams, PlanError> {
-    provision::fill_in(&mut params.members, hosts, survey);
+    provision::fill_member_defaults(&mut params.members, hosts, survey);
     if params.download_url.is_empty() {
         params.download_url = planner.inventory.download_url();
     }
@@ -147,14 +147,14 @@ pub(super) fn target(params: &InstallParams) -> ClusterTarget {
 /// Information that needs no decision: how clients connect, and minor known issues of the version.
 pub(super) fn notes(params: &InstallParams) -> impl Iterator<Item = String> {
     let version = params.version;
-    let notes = version.marks().into_iter().filter(|mark| matches!(mark.severity, Severity::Note));
+    let notes = version.known_issues().into_iter().filter(|mark| matches!(mark.severity, IssueSeverity::Note));
     let tls = "Clients need a certificate from the cluster's CA. Issue one on the cluster's Security tab.";
     let tls = (params.scheme == Scheme::Https).then(|| tls.to_owned());
     tls.into_iter().chain(notes.map(move |mark| format!("etcd {version}: {}", mark.text)))
 }
 
-pub(super) fn warnings(params: &InstallParams, release: &Resolved) -> Vec<String> {
-    let mut warnings: Vec<String> = Tolerance::advice(params.members.len()).into_iter().collect();
+pub(super) fn warnings(params: &InstallParams, release: &ResolvedRelease) -> Vec<String> {
+    let mut warnings: Vec<String> = Tolerance::size_advice(params.members.len()).into_iter().collect();
     if params.scheme == Scheme::Http {
         warnings.push(format!(
             "The cluster uses plain HTTP. Anyone who can reach port {} or {} on these hosts has full control \
@@ -162,13 +162,13 @@ pub(super) fn warnings(params: &InstallParams, release: &Resolved) -> Vec<String
             params.client_port, params.peer_port
         ));
     }
-    for mark in params.version.marks() {
-        let weight = match mark.severity {
-            Severity::DataLoss => "risk of data loss",
-            Severity::Avoid => "not recommended",
-            Severity::Note => continue,
+    for mark in params.version.known_issues() {
+        let severity = match mark.severity {
+            IssueSeverity::DataLoss => "risk of data loss",
+            IssueSeverity::Avoid => "not recommended",
+            IssueSeverity::Note => continue,
         };
-        warnings.push(format!("etcd {} ({weight}): {}", params.version, mark.text));
+        warnings.push(format!("etcd {} ({severity}): {}", params.version, mark.text));
     }
     warnings.extend(release.warnings.iter().cloned());
     if params.source == BinarySource::Package {
@@ -241,8 +241,8 @@ pub(crate) mod tests {
             .collect();
         let params = InstallParams { token: "demo-1".into(), scheme, source, ..InstallParams::new("demo", members) };
         let survey = hosts.iter().map(|host| HostFacts { packages: packages.clone(), ..facts(host) });
-        let survey = Survey::of(survey.collect());
-        let release = Resolved::of_archive(&params, Arch::Amd64, "ab12");
+        let survey = Survey::from_facts(survey.collect());
+        let release = ResolvedRelease::of_archive(&params, Arch::Amd64, "ab12");
         let target = target(&params);
         Plan {
             kind: KIND.name().into(),
@@ -265,7 +265,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_steps_are_the_guides_in_its_order_and_can_be_started() {
+    fn install_has_the_expected_steps_in_order() {
         let plan = sample_plan();
         let keys: Vec<&str> = plan.steps.iter().map(|s| s.key.as_str()).collect();
         assert_eq!(
@@ -284,11 +284,11 @@ pub(crate) mod tests {
                 "register"
             ]
         );
-        assert!(plan.startable(), "{:?}", plan.checks);
+        assert!(plan.can_start(), "{:?}", plan.checks);
     }
 
     #[test]
-    fn the_archive_is_removed_also_where_the_binaries_are_in_place_already() {
+    fn archive_is_removed_even_if_the_binaries_were_installed() {
         let plan = sample_plan();
         let step = plan.steps.iter().find(|s| s.key == "remove_archive").expect("step");
         for lane in &step.lanes {
@@ -299,9 +299,9 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn packages_come_after_the_directories_and_their_unit_stays_behind_the_consoles() {
+    fn packages_follow_directories_and_their_unit_is_overridden() {
         let plan = packaged_plan();
-        assert!(plan.startable(), "{:?}", plan.checks);
+        assert!(plan.can_start(), "{:?}", plan.checks);
         let keys: Vec<&str> = plan.steps.iter().map(|s| s.key.as_str()).collect();
         assert_eq!(keys[..3], ["user_and_directories", "install_packages", "write_files"]);
         assert!(!keys.contains(&"remove_archive"));
@@ -313,7 +313,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_runbook_of_an_install_is_valid_shell() {
+    fn install_runbook_is_valid_shell() {
         for plan in [sample_plan(), packaged_plan(), plan_from(Scheme::Https, BinarySource::Download, None)] {
             let script = crate::runbook::render(&plan);
             let check = std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs");
@@ -322,14 +322,14 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_tls_install_requires_certificates_and_has_no_plain_listener() {
+    fn tls_install_requires_certificates_and_has_no_plain_listener() {
         let plan = plan_from(Scheme::Https, BinarySource::Download, None);
         assert!(!plan.warnings.iter().any(|w| w.contains("plain HTTP")), "{:?}", plan.warnings);
         let mut configurations = 0;
         for effect in plan.effects() {
             match effect {
                 Effect::PutFile { path, content, .. } if path.ends_with("etcd.conf") => {
-                    let config = MemberConfig::of_yaml(content);
+                    let config = MemberConfig::from_yaml(content);
                     assert_eq!(config.get("client-cert-auth"), Some("true"), "{content}");
                     assert_eq!(config.get("peer-client-cert-auth"), Some("true"), "{content}");
                     assert!(!content.contains("http://"), "{content}");
@@ -343,7 +343,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn plain_http_and_an_even_count_are_said_in_words() {
+    fn warns_about_plain_http_and_known_version_issues() {
         let plan = sample_plan();
         assert!(plan.warnings.iter().any(|w| w.contains("full control of the cluster")), "{:?}", plan.warnings);
         assert!(plan.warnings.iter().any(|w| w.contains("3.5.32")), "{:?}", plan.warnings);

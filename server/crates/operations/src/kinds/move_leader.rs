@@ -7,37 +7,45 @@ use crate::{
     membership::{self, PlanningContext},
     plan::Plan,
 };
-use quorate_domain::{membership::MemberParams, operation::OperationKind, quorum::Change};
+use quorate_domain::{membership::MemberParams, operation::OperationKind, quorum::MembershipChange};
 
 const KIND: OperationKind = OperationKind::MoveLeader;
 
 pub(super) async fn plan(planner: &Planner, params: MemberParams) -> Result<Plan, PlanError> {
-    let scene = PlanningContext::look(planner, &params.cluster).await?;
-    compose(&scene, params)
+    let context = PlanningContext::inspect(planner, &params.cluster).await?;
+    build_plan(&context, params)
 }
 
-fn compose(scene: &PlanningContext, mut params: MemberParams) -> Result<Plan, PlanError> {
+fn build_plan(context: &PlanningContext, mut params: MemberParams) -> Result<Plan, PlanError> {
     // A single voter has nobody to hand over to: asked of itself, the rules say so.
-    let proposed = scene.roster.leader.map(|leader| scene.roster.next_leader(leader).map_or(leader, |m| m.id));
+    let proposed = context.roster.leader.map(|leader| context.roster.next_leader(leader).map_or(leader, |m| m.id));
     params.member = params.member.or(proposed);
-    let Some(to) = params.member else { return super::done(KIND, scene, "Transfer leadership".into(), &params) };
-    let Some(seat) = scene.seat("member", to)? else {
-        return super::done(KIND, scene, "Transfer leadership".into(), &params);
+    let Some(to) = params.member else { return super::base_plan(KIND, context, "Transfer leadership".into(), &params) };
+    let Some(member) = context.find_member("member", to)? else {
+        return super::base_plan(KIND, context, "Transfer leadership".into(), &params);
     };
-    let target = scene.target();
-    let mut plan =
-        super::done(KIND, scene, format!("{}: transfer leadership to {}", scene.record.name, seat.name()), &params)?;
-    plan.checks.push(scene.ruling(&seat.name(), &Change::MoveLeader(to), "Choose another voting member"));
-    let back = scene.seats.iter().find(|s| Some(s.listed.id) == scene.roster.leader);
+    let target = context.target();
+    let mut plan = super::base_plan(
+        KIND,
+        context,
+        format!("{}: transfer leadership to {}", context.record.name, member.name()),
+        &params,
+    )?;
+    plan.checks.push(context.quorum_check(
+        &member.name(),
+        &MembershipChange::MoveLeader(to),
+        "Choose another voting member",
+    ));
+    let current_leader = context.members.iter().find(|s| Some(s.listed.id) == context.roster.leader);
     plan.steps = vec![
         membership::call_step(
             "move_leader",
-            &format!("Transfer leadership to {}", seat.name()),
+            &format!("Transfer leadership to {}", member.name()),
             &target,
-            MemberCall::MoveLeader(seat.member()),
-            back.map(|seat| MemberCall::MoveLeader(seat.member())),
+            MemberCall::MoveLeader(member.member_ref()),
+            current_leader.map(|member| MemberCall::MoveLeader(member.member_ref())),
         ),
-        membership::verify_step(&target, &scene.down(), &scene.learners(), "move-leader"),
+        membership::verify_step(&target, &context.down_names(), &context.learner_names(), "move-leader"),
     ];
     plan.expected_seconds = 2;
     Ok(plan)
@@ -51,21 +59,21 @@ pub(crate) mod tests {
 
     /// The lead of three members moves.
     pub(crate) fn sample_plan() -> Plan {
-        let scene = sample::scene(3, &[]);
-        let params = MemberParams { cluster: scene.record.id.clone(), member: None };
-        compose(&scene, params).expect("a plan")
+        let context = sample::context(3, &[]);
+        let params = MemberParams { cluster: context.record.id.clone(), member: None };
+        build_plan(&context, params).expect("a plan")
     }
 
     #[test]
-    fn a_healthy_follower_is_proposed_and_the_answer_names_it() {
+    fn proposes_a_healthy_follower_and_rejects_an_unhealthy_one() {
         let plan = sample_plan();
         assert_eq!(plan.params["member"], "2");
         assert_eq!(plan.steps[0].lanes[0].undo.len(), 1, "moving back");
-        let scene = sample::scene(3, &[2]);
-        let to = |id| MemberParams { cluster: scene.record.id.clone(), member: Some(MemberId(id)) };
+        let context = sample::context(3, &[2]);
+        let params_for = |id| MemberParams { cluster: context.record.id.clone(), member: Some(MemberId(id)) };
         let fails = |plan: &Plan| plan.checks.iter().any(|c| c.verdict == Verdict::Fail);
-        assert!(fails(&compose(&scene, to(2)).expect("a plan")), "it is down");
-        assert!(!fails(&compose(&scene, to(3)).expect("a plan")));
-        assert!(compose(&scene, to(9)).is_err(), "no such member");
+        assert!(fails(&build_plan(&context, params_for(2)).expect("a plan")), "it is down");
+        assert!(!fails(&build_plan(&context, params_for(3)).expect("a plan")));
+        assert!(build_plan(&context, params_for(9)).is_err(), "no such member");
     }
 }

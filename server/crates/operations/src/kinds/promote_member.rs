@@ -10,40 +10,45 @@ use crate::{
 use quorate_domain::{
     membership::MemberParams,
     operation::OperationKind,
-    quorum::{Change, Tolerance},
+    quorum::{MembershipChange, Tolerance},
 };
 
 const KIND: OperationKind = OperationKind::PromoteMember;
 
 pub(super) async fn plan(planner: &Planner, params: MemberParams) -> Result<Plan, PlanError> {
-    let scene = PlanningContext::look(planner, &params.cluster).await?;
-    compose(&scene, &params)
+    let context = PlanningContext::inspect(planner, &params.cluster).await?;
+    build_plan(&context, &params)
 }
 
-fn compose(scene: &PlanningContext, params: &MemberParams) -> Result<Plan, PlanError> {
+fn build_plan(context: &PlanningContext, params: &MemberParams) -> Result<Plan, PlanError> {
     let Some(id) = params.member else {
         return Err(PlanError::field("member", "Choose the learner to promote"));
     };
-    let Some(seat) = scene.seat("member", id)? else {
-        return super::done(KIND, scene, "Promote a learner".into(), params);
+    let Some(member) = context.find_member("member", id)? else {
+        return super::base_plan(KIND, context, "Promote a learner".into(), params);
     };
-    let (target, who) = (scene.target(), seat.member());
-    let mut plan = super::done(KIND, scene, format!("{}: promote {}", scene.record.name, who.name), params)?;
-    plan.checks.push(scene.ruling(&who.name, &Change::Promote(id), "Wait until the learner is healthy, or remove it"));
-    plan.warnings.extend(Tolerance::advice(scene.voters() + 1));
-    plan.warnings.extend(membership::promotion_mark(scene));
-    let learners: Vec<String> = scene.learners().into_iter().filter(|name| *name != who.name).collect();
+    let (target, member_ref) = (context.target(), member.member_ref());
+    let mut plan =
+        super::base_plan(KIND, context, format!("{}: promote {}", context.record.name, member_ref.name), params)?;
+    plan.checks.push(context.quorum_check(
+        &member_ref.name,
+        &MembershipChange::Promote(id),
+        "Wait until the learner is healthy, or remove it",
+    ));
+    plan.warnings.extend(Tolerance::size_advice(context.voter_count() + 1));
+    plan.warnings.extend(membership::promotion_warning(context));
+    let learners: Vec<String> = context.learner_names().into_iter().filter(|name| *name != member_ref.name).collect();
     plan.steps = vec![
-        membership::catch_up_step(&target, &who),
+        membership::catch_up_step(&target, &member_ref),
         // Taking a vote away again means to remove the member, which is a plan of its own.
         membership::call_step(
             "promote",
-            &format!("Promote {} to a voting member", who.name),
+            &format!("Promote {} to a voting member", member_ref.name),
             &target,
-            MemberCall::Promote(who),
+            MemberCall::Promote(member_ref),
             None,
         ),
-        membership::verify_step(&target, &scene.down(), &learners, "promote-member"),
+        membership::verify_step(&target, &context.down_names(), &learners, "promote-member"),
     ];
     plan.point_of_no_return = Some(1);
     Ok(plan)
@@ -57,22 +62,22 @@ pub(crate) mod tests {
 
     /// The third of three members is a learner.
     pub(crate) fn sample_plan() -> Plan {
-        let mut scene = sample::scene(3, &[]);
-        scene.seats[2].listed.is_learner = true;
-        scene.seats[2].standing.role = MemberRole::Learner;
-        scene.roster.members[2].role = MemberRole::Learner;
-        let params = MemberParams { cluster: scene.record.id.clone(), member: Some(MemberId(3)) };
-        compose(&scene, &params).expect("a plan")
+        let mut context = sample::context(3, &[]);
+        context.members[2].listed.is_learner = true;
+        context.members[2].state.role = MemberRole::Learner;
+        context.roster.members[2].role = MemberRole::Learner;
+        let params = MemberParams { cluster: context.record.id.clone(), member: Some(MemberId(3)) };
+        build_plan(&context, &params).expect("a plan")
     }
 
     #[test]
-    fn it_waits_for_the_log_first_and_a_voter_is_not_promoted() {
+    fn promotion_waits_for_catch_up_and_rejects_a_voter() {
         let plan = sample_plan();
-        assert!(plan.startable(), "{:?}", plan.checks);
+        assert!(plan.can_start(), "{:?}", plan.checks);
         assert_eq!(plan.steps[0].key, "catch_up_lab3");
-        let scene = sample::scene(3, &[]);
-        let params = MemberParams { cluster: scene.record.id.clone(), member: Some(MemberId(2)) };
-        let plan = compose(&scene, &params).expect("a plan");
-        assert!(plan.checks.iter().any(|c| c.verdict == Verdict::Fail && c.answer.contains("is already a voter")));
+        let context = sample::context(3, &[]);
+        let params = MemberParams { cluster: context.record.id.clone(), member: Some(MemberId(2)) };
+        let plan = build_plan(&context, &params).expect("a plan");
+        assert!(plan.checks.iter().any(|c| c.verdict == Verdict::Fail && c.message.contains("is already a voter")));
     }
 }

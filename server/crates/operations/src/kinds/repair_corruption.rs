@@ -4,14 +4,14 @@
 
 use super::restore_in_place::settings::{data_dir, wal_dir};
 use crate::{
-    config::{Change, MemberConfig},
+    config::{MemberConfig, SettingChange},
     context::Planner,
     effect::{Action, ClusterTarget, Effect, MemberCall, MemberRef, SpaceCall},
     error::PlanError,
-    membership::{self, PlanningContext, Seat, alarms},
+    membership::{self, ClusterMember, PlanningContext, alarms},
     plan::{Lane, Plan, Step},
-    space::{self, Disks},
-    steps::{Part, retire::Retirement, service},
+    space::{self, FreeDiskSpace},
+    steps::{ReversibleActions, retire::Retirement, service},
 };
 use quorate_domain::{
     MemberId,
@@ -27,98 +27,103 @@ const KIND: OperationKind = OperationKind::RepairCorruption;
 const WAL_BYTES: u64 = 128 << 20;
 
 pub(super) async fn plan(planner: &Planner, mut params: RepairCorruptionParams) -> Result<Plan, PlanError> {
-    let scene = PlanningContext::look(planner, &params.cluster).await?;
-    super::token(planner, &mut params.token)?;
-    if scene.seen.is_err() {
-        return super::done(KIND, &scene, format!("{}: repair corruption", scene.record.name), &params);
+    let context = PlanningContext::inspect(planner, &params.cluster).await?;
+    super::ensure_token(planner, &mut params.token)?;
+    if context.observation.is_err() {
+        return super::base_plan(KIND, &context, format!("{}: repair corruption", context.record.name), &params);
     }
-    let report = planner.compare_hashes(&scene.target()).await.map_err(|why| PlanError::field("cluster", why))?;
-    let disks = space::disks(&scene).await;
-    compose(&scene, params, &report, &disks)
+    let report =
+        planner.compare_hashes(&context.target()).await.map_err(|reason| PlanError::field("cluster", reason))?;
+    let disks = space::free_disk_space(&context).await;
+    build_plan(&context, params, &report, &disks)
 }
 
 /// The hashes decide, because a corrupt leader raises the alarm for a healthy follower.
-fn suspects(scene: &PlanningContext, report: &ConsistencyReport) -> Vec<MemberId> {
+fn suspects(context: &PlanningContext, report: &ConsistencyReport) -> Vec<MemberId> {
     if report.differing().next().is_some() {
         return report.differing().map(|member| member.id).collect();
     }
-    let named = alarms::of(scene).into_iter().filter(|alarm| alarm.name == CORRUPT).map(|alarm| alarm.member);
-    named.filter(|id| report.members.iter().any(|member| member.id == *id)).collect()
+    let alarmed = alarms::active(context).into_iter().filter(|alarm| alarm.name == CORRUPT).map(|alarm| alarm.member);
+    alarmed.filter(|id| report.members.iter().any(|member| member.id == *id)).collect()
 }
 
-fn compose(
-    scene: &PlanningContext,
+fn build_plan(
+    context: &PlanningContext,
     mut params: RepairCorruptionParams,
     report: &ConsistencyReport,
-    disks: &Disks,
+    disks: &FreeDiskSpace,
 ) -> Result<Plan, PlanError> {
     if params.members.is_empty() {
-        params.members = suspects(scene, report);
+        params.members = suspects(context, report);
     }
     for id in &params.members {
-        scene.seat("members", *id)?;
+        context.find_member("members", *id)?;
     }
-    let mut seats = scene.leader_last(|seat| params.members.contains(&seat.listed.id));
+    let mut members = context.leader_last(|member| params.members.contains(&member.listed.id));
     // A member that is down goes first, because older versions add no member while a voter is down.
-    seats.sort_by_key(|seat| seat.standing.healthy);
-    let names: Vec<String> = seats.iter().map(|seat| seat.name()).collect();
+    members.sort_by_key(|member| member.state.healthy);
+    let names: Vec<String> = members.iter().map(|member| member.name()).collect();
     let action = match names.is_empty() {
         true => "disarm the CORRUPT alarm".to_owned(),
         false => format!("rebuild {} from the majority", names.join(", ")),
     };
-    let mut plan = super::done(KIND, scene, format!("{}: {action}", scene.record.name), &params)?;
-    space::allow(&mut plan, scene, &[CORRUPT, NOSPACE]);
-    plan.checks.push(hash_check(scene, report, &names));
-    let target = scene.target();
+    let mut plan = super::base_plan(KIND, context, format!("{}: {action}", context.record.name), &params)?;
+    space::relax_checks(&mut plan, context, &[CORRUPT, NOSPACE]);
+    plan.checks.push(hash_check(context, report, &names));
+    let target = context.target();
     let call = |call| Action::from(Effect::Space { cluster: target.clone(), call });
     let step = |key: &str, title: &str, actions| {
-        Step::of(key, title, vec![Lane::at(target.place(), Part { actions, undo: Vec::new() })])
+        Step::new(key, title, vec![Lane::new(target.location(), ReversibleActions { actions, undo: Vec::new() })])
     };
-    let healthy = scene.seats.iter().filter(|seat| membership::votes(seat) && seat.standing.healthy);
-    let sources = healthy.filter(|seat| !params.members.contains(&seat.listed.id));
-    if let Some(source) = sources.min_by_key(|seat| Some(seat.listed.id) != scene.roster.leader) {
-        let size = space::status(scene, source).map_or(0, |status| status.db_size.0);
-        for (done, seat) in seats.iter().enumerate() {
-            plan.checks.push(space::disk_check(seat, disks, space::room_for_copy(size) + WAL_BYTES, Verdict::Fail));
+    let healthy = context.members.iter().filter(|member| membership::is_voter(member) && member.state.healthy);
+    let sources = healthy.filter(|member| !params.members.contains(&member.listed.id));
+    if let Some(source) = sources.min_by_key(|member| Some(member.listed.id) != context.roster.leader) {
+        let size = space::status(context, source).map_or(0, |status| status.db_size.0);
+        for (index, member) in members.iter().enumerate() {
+            plan.checks.push(space::disk_check(member, disks, space::space_for_copy(size) + WAL_BYTES, Verdict::Fail));
             // The leader sends its database to the new member, so the leader must have the majority's data.
             let prepare = vec![
-                call(SpaceCall::CompareHashes { except: names[done..].to_vec() }),
-                membership::call(&target, MemberCall::MoveLeader(source.member())),
+                call(SpaceCall::CompareHashes { except: names[index..].to_vec() }),
+                membership::call_action(&target, MemberCall::MoveLeader(source.member_ref())),
             ];
             let title = format!("Verify the majority's hashes, and make sure that {} is the leader", source.name());
-            plan.steps.push(step(&format!("prepare_{}", seat.name()), &title, prepare));
-            if let Err(why) = rebuild(&mut plan, scene, &target, seat, &params.token) {
+            plan.steps.push(step(&format!("prepare_{}", member.name()), &title, prepare));
+            if let Err(reason) = rebuild(&mut plan, context, &target, member, &params.token) {
                 let advice = "Fix this problem, or replace the member on another host";
-                plan.checks.push(Check::new("etcd_conf", seat.name(), Verdict::Fail, why, advice));
+                plan.checks.push(Check::new("etcd_conf", member.name(), Verdict::Fail, reason, advice));
             }
         }
     }
-    if let Some(first) = seats.first() {
+    if let Some(first) = members.first() {
         let advice = "Bring the other members back online first";
-        plan.checks.push(scene.ruling(&first.name(), &quorum::Change::Remove(first.listed.id), advice));
-        let left = scene.roster.without(first.listed.id);
-        if let Some(why) = left.judge(&quorum::Change::AddLearner).refused {
-            plan.checks.push(Check::new("quorum", "", Verdict::Fail, why, "The member could not be added again"));
+        plan.checks.push(context.quorum_check(
+            &first.name(),
+            &quorum::MembershipChange::Remove(first.listed.id),
+            advice,
+        ));
+        let remaining = context.roster.without(first.listed.id);
+        if let Some(reason) = remaining.evaluate(&quorum::MembershipChange::AddLearner).refused {
+            plan.checks.push(Check::new("quorum", "", Verdict::Fail, reason, "The member could not be added again"));
         }
-        plan.warnings.extend(membership::promotion_mark(scene));
-        plan.confirm = Some(scene.record.name.clone());
+        plan.warnings.extend(membership::promotion_warning(context));
+        plan.confirm = Some(context.record.name.clone());
         plan.expected_seconds = 20;
     }
     let mut disarmed = vec![CORRUPT.to_owned()];
-    disarmed.extend((!space::has_alarm(scene, NOSPACE)).then(|| NOSPACE.to_owned()));
+    disarmed.extend((!space::has_alarm(context, NOSPACE)).then(|| NOSPACE.to_owned()));
     let finish = [SpaceCall::CompareHashes { except: Vec::new() }, SpaceCall::Disarm { alarms: disarmed }];
     let title = "Verify that all members have the same hash, then disarm the CORRUPT alarm";
-    let down: Vec<String> = scene.down().into_iter().filter(|name| !names.contains(name)).collect();
-    let actions = std::iter::once(membership::agree(&target, &down)).chain(finish.map(call)).collect();
+    let down: Vec<String> = context.down_names().into_iter().filter(|name| !names.contains(name)).collect();
+    let actions = std::iter::once(membership::wait_for_agreement(&target, &down)).chain(finish.map(call)).collect();
     plan.point_of_no_return.get_or_insert(0);
-    plan.steps.extend([step("disarm", title, actions), space::verify_step(scene, &down, &params.token)]);
+    plan.steps.extend([step("disarm", title, actions), space::verify_step(context, &down, &params.token)]);
     Ok(plan)
 }
 
-fn hash_check(scene: &PlanningContext, report: &ConsistencyReport, rebuilt: &[String]) -> Check {
+fn hash_check(context: &PlanningContext, report: &ConsistencyReport, rebuilt: &[String]) -> Check {
     let advice = match report.verdict {
         _ if rebuilt.is_empty() && report.verdict == ConsistencyVerdict::Consistent => {
-            (!space::has_alarm(scene, CORRUPT)).then_some("There is nothing to repair")
+            (!space::has_alarm(context, CORRUPT)).then_some("There is nothing to repair")
         }
         _ if report.agrees_except(rebuilt) => None,
         ConsistencyVerdict::Consistent | ConsistencyVerdict::NoMajority => {
@@ -133,14 +138,18 @@ fn hash_check(scene: &PlanningContext, report: &ConsistencyReport, rebuilt: &[St
 }
 
 /// The settings with which etcd joins the cluster from an empty data directory.
-fn join_settings(scene: &PlanningContext, who: &MemberRef, config: &MemberConfig) -> Vec<Change<'static>> {
-    let mut peers = vec![format!("{}={}", who.name, who.peer_url)];
-    for other in scene.seats.iter().filter(|seat| Some(seat.listed.id) != who.id) {
+fn join_settings(
+    context: &PlanningContext,
+    member_ref: &MemberRef,
+    config: &MemberConfig,
+) -> Vec<SettingChange<'static>> {
+    let mut peers = vec![format!("{}={}", member_ref.name, member_ref.peer_url)];
+    for other in context.members.iter().filter(|member| Some(member.listed.id) != member_ref.id) {
         peers.extend(other.listed.peer_urls.iter().map(|url| format!("{}={url}", other.name())));
     }
     peers.sort();
-    let mut changes = membership::as_existing(&peers.join(",")).to_vec();
-    changes.push(("initial-advertise-peer-urls", Some(who.peer_url.clone())));
+    let mut changes = membership::existing_cluster_settings(&peers.join(",")).to_vec();
+    changes.push(("initial-advertise-peer-urls", Some(member_ref.peer_url.clone())));
     changes.extend(config.discovery().into_iter().map(|name| (name, None)));
     if config.get("force-new-cluster").is_some_and(|value| value != "false") {
         changes.push(("force-new-cluster", None));
@@ -151,41 +160,45 @@ fn join_settings(scene: &PlanningContext, who: &MemberRef, config: &MemberConfig
 /// Adds the steps that rebuild one member.
 fn rebuild(
     plan: &mut Plan,
-    scene: &PlanningContext,
+    context: &PlanningContext,
     target: &ClusterTarget,
-    seat: &Seat,
+    member: &ClusterMember,
     token: &str,
 ) -> Result<(), String> {
-    seat.reached.clone()?;
-    let (place, config) = (seat.place().ok_or("host not registered")?, seat.config.as_ref()?);
-    let (name, old) = (seat.name(), seat.member());
+    member.host_access.clone()?;
+    let (location, config) = (member.location().ok_or("host not registered")?, member.config.as_ref()?);
+    let (name, old) = (member.name(), member.member_ref());
     let new = MemberRef { id: None, ..old.clone() };
     let key = |verb: &str| format!("{verb}_{name}");
     let request = |verb: &str, title: String, call| membership::call_step(&key(verb), &title, target, call, None);
     let on_host = |verb: &str, title: String, actions| {
-        let lane = Lane::at(place.clone(), Part { actions, undo: Vec::new() });
-        Step::of(key(verb), title, vec![Lane { diagnose: vec![service::journal(&config.unit)], ..lane }])
+        let lane = Lane::new(location.clone(), ReversibleActions { actions, undo: Vec::new() });
+        Step::new(key(verb), title, vec![Lane { diagnose: vec![service::journal(&config.unit)], ..lane }])
     };
-    if let Some(lane) = membership::set(seat, &join_settings(scene, &old, config), "configure", token)? {
-        plan.steps.push(Step::of(key("configure"), format!("Configure {name} to join the cluster"), vec![lane]));
+    if let Some(lane) = membership::settings_lane(member, &join_settings(context, &old, config), "configure", token)? {
+        plan.steps.push(Step::new(key("configure"), format!("Configure {name} to join the cluster"), vec![lane]));
     }
     plan.point_of_no_return.get_or_insert(u32::try_from(plan.steps.len()).unwrap_or(0));
     let (data_dir, wal_dir) = (data_dir(config), wal_dir(config));
     let retirement = Retirement { unit: &config.unit, data_dir: &data_dir, wal_dir: wal_dir.as_deref(), token };
     plan.steps.extend([
         request("remove", format!("Remove {name} from the cluster"), MemberCall::Remove(old)),
-        on_host("set_aside", format!("Stop {name} and move its data aside"), retirement.part().actions),
+        on_host("set_aside", format!("Stop {name} and move its data aside"), retirement.actions().actions),
         request("add", format!("Add {name} as a learner"), MemberCall::AddLearner(new.clone())),
         on_host("start", format!("Start {name}"), service::enable_and_start(&config.unit, true).actions),
         membership::catch_up_step(target, &new),
         request("promote", format!("Promote {name} to a voting member"), MemberCall::Promote(new)),
     ]);
     // A new member that replays the raft log repeats its writes but no defragmentation, and can raise NOSPACE.
-    let member = target.members.iter().find(|member| member.name == name).ok_or("client URL unknown")?.clone();
-    let defragment = Effect::Space { cluster: target.clone(), call: SpaceCall::Defragment { member, data_dir: None } };
-    let lane = Lane::at(target.place(), Part { actions: vec![defragment.into()], undo: Vec::new() });
-    plan.steps.push(Step { skippable: true, ..Step::of(key("defragment"), format!("Defragment {name}"), vec![lane]) });
-    plan.hosts.extend(seat.host.as_ref().map(|host| host.id.clone()));
+    let member_target =
+        target.members.iter().find(|member_target| member_target.name == name).ok_or("client URL unknown")?.clone();
+    let defragment = Effect::Space {
+        cluster: target.clone(),
+        call: SpaceCall::Defragment { member: member_target, data_dir: None },
+    };
+    let lane = Lane::new(target.location(), ReversibleActions { actions: vec![defragment.into()], undo: Vec::new() });
+    plan.steps.push(Step { skippable: true, ..Step::new(key("defragment"), format!("Defragment {name}"), vec![lane]) });
+    plan.hosts.extend(member.host.as_ref().map(|host| host.id.clone()));
     plan.notes.push(format!("{name} gets a new member ID. Its old data is kept in {data_dir}/aside-{token}."));
     Ok(())
 }
@@ -194,52 +207,52 @@ fn rebuild(
 pub(crate) mod tests {
     use super::*;
     use crate::space::sample;
-    use quorate_domain::{space::MemberHash, wide::Wide};
+    use quorate_domain::{json_u64::JsonU64, space::MemberHash};
 
     /// A member whose hash is 0 is down.
-    fn plan_of(hashes: &[u32], errors: &[&str]) -> Plan {
+    fn plan_for(hashes: &[u32], errors: &[&str]) -> Plan {
         let down: Vec<u8> = (1..).zip(hashes).filter(|(_, hash)| **hash == 0).map(|(n, _)| n).collect();
-        let mut scene = sample::scene(hashes.len().try_into().expect("few"), &down, errors);
-        for seat in &mut scene.seats {
-            (seat.reached, seat.config) = (Ok(()), Ok(MemberConfig::of_yaml("data-dir: /var/lib/etcd\n")));
+        let mut context = sample::context(hashes.len().try_into().expect("few"), &down, errors);
+        for member in &mut context.members {
+            (member.host_access, member.config) = (Ok(()), Ok(MemberConfig::from_yaml("data-dir: /var/lib/etcd\n")));
         }
-        let row = |(seat, &hash): (&Seat, &u32)| MemberHash {
-            id: seat.listed.id,
-            name: seat.name(),
+        let row = |(member, &hash): (&ClusterMember, &u32)| MemberHash {
+            id: member.listed.id,
+            name: member.name(),
             hash: (hash != 0).then_some(hash),
-            compact_revision: Wide(0),
+            compact_revision: JsonU64(0),
             error: String::new(),
             lacks_revision: false,
             differs: false,
         };
-        let report = ConsistencyReport::compare(Wide(5000), scene.seats.iter().zip(hashes).map(row).collect());
+        let report = ConsistencyReport::compare(JsonU64(5000), context.members.iter().zip(hashes).map(row).collect());
         let params =
-            RepairCorruptionParams { cluster: scene.record.id.clone(), members: Vec::new(), token: "t".into() };
-        compose(&scene, params, &report, &sample::disks(1 << 30)).expect("a plan")
+            RepairCorruptionParams { cluster: context.record.id.clone(), members: Vec::new(), token: "t".into() };
+        build_plan(&context, params, &report, &sample::disks(1 << 30)).expect("a plan")
     }
 
     /// The leader is corrupt, and has raised the alarm for a follower.
     pub(crate) fn sample_plan() -> Plan {
-        plan_of(&[2, 1, 1], &["memberID:2 alarm:CORRUPT"])
+        plan_for(&[2, 1, 1], &["memberID:2 alarm:CORRUPT"])
     }
 
     #[test]
-    fn the_hashes_choose_the_member_and_the_alarm_is_disarmed_last() {
+    fn hashes_choose_the_member_and_the_alarm_is_disarmed_last() {
         let plan = sample_plan();
-        assert!(plan.startable(), "{:?}", plan.checks);
+        assert!(plan.can_start(), "{:?}", plan.checks);
         let verbs =
             ["prepare", "configure", "remove", "set_aside", "add", "start", "catch_up", "promote", "defragment"];
         let mut steps = verbs.map(|verb| format!("{verb}_lab1")).to_vec();
         steps.extend(["disarm".into(), "verify".into()]);
-        assert_eq!(sample::keys(&plan), steps);
+        assert_eq!(sample::step_keys(&plan), steps);
         assert_eq!(plan.point_of_no_return, Some(2));
     }
 
     #[test]
-    fn a_repair_needs_a_majority_and_something_to_repair() {
+    fn repair_needs_a_majority_and_something_to_repair() {
         let rebuilt = |hashes: &[u32], errors: &[&str]| {
-            let plan = plan_of(hashes, errors);
-            plan.startable().then(|| plan.params["members"].to_string())
+            let plan = plan_for(hashes, errors);
+            plan.can_start().then(|| plan.params["members"].to_string())
         };
         let third = ["memberID:3 alarm:CORRUPT"];
         assert_eq!(rebuilt(&[1, 1, 2], &[]).as_deref(), Some(r#"["3"]"#));

@@ -9,96 +9,109 @@ use crate::{
     membership,
     plan::Plan,
     provision::login,
-    restoring::{self, Inherited, smallest_quota},
-    steps::restore::{Begin, STOP_SECONDS},
+    restoring::{self, InheritedAlarms, smallest_quota},
+    steps::restore::{RestoreSpec, STOP_SECONDS},
 };
 use quorate_domain::{
     cluster::ClusterRecord,
     operation::OperationKind,
     plan::{Check, Verdict},
+    plural::all_members_stop,
     quorum::Tolerance,
-    snapshots::{Bump, RestoreInPlaceParams, Snapshot},
-    words::all_stop,
+    snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot},
 };
 
-pub(super) mod look;
+pub(super) mod inspect;
 pub(super) mod settings;
 mod steps;
 
-pub(super) use steps::{Whole, Work, content_guard, ports};
+pub(super) use steps::{MemberRestore, RestorePlanBuilder, content_guard, ports};
 
-use look::{Found, Live, Site};
+use inspect::{HostInspection, LiveStatus, MemberHost};
 
 const KIND: OperationKind = OperationKind::RestoreInPlace;
 
 pub(super) async fn plan(planner: &Planner, mut params: RestoreInPlaceParams) -> Result<Plan, PlanError> {
-    super::token(planner, &mut params.token)?;
-    let record = membership::record(planner, &params.cluster).await?;
+    super::ensure_token(planner, &mut params.token)?;
+    let record = membership::load_record(planner, &params.cluster).await?;
     if record.token == params.token {
         return Err(PlanError::field("token", "The cluster already uses this token. A restore requires a new token"));
     }
-    let snapshot = restoring::snapshot(planner, &params.snapshot).await?;
-    let (live, sites) = tokio::join!(look::live(planner, &record), look::sites(planner, &record, &params.token));
-    let (sites, elsewhere) = sites?;
+    let snapshot = restoring::load_snapshot(planner, &params.snapshot).await?;
+    let (live, member_hosts) =
+        tokio::join!(inspect::live_status(planner, &record), inspect::inspect_hosts(planner, &record, &params.token));
+    let (member_hosts, unregistered) = member_hosts?;
     restoring::fill_in_bump(planner, &mut params.bump, snapshot.revision, Some(&record.id), live.revision).await?;
-    compose(&record, &params, &snapshot, &live, &sites, &elsewhere)
+    build_plan(&record, &params, &snapshot, &live, &member_hosts, &unregistered)
 }
 
 /// `elsewhere`: names of members on hosts that the console does not know.
-fn compose(
+fn build_plan(
     record: &ClusterRecord,
     params: &RestoreInPlaceParams,
     snapshot: &Snapshot,
-    live: &Live,
-    sites: &[Site],
-    elsewhere: &[String],
+    live: &LiveStatus,
+    member_hosts: &[MemberHost],
+    unregistered: &[String],
 ) -> Result<Plan, PlanError> {
     let mut checks = restoring::snapshot_checks(snapshot);
     checks.push(members_check(record, live));
-    checks.extend(elsewhere.iter().map(|name| unknown(name)));
-    for site in sites {
-        checks.extend(site_checks(site, snapshot, params.bump));
+    checks.extend(unregistered.iter().map(|name| unregistered_host_check(name)));
+    for member_host in member_hosts {
+        checks.extend(host_checks(member_host, snapshot, params.bump));
     }
     let initial_cluster: Vec<String> = record.members.iter().map(|m| format!("{}={}", m.name, m.peer_url)).collect();
     let initial_cluster = initial_cluster.join(",");
-    let mut works = Vec::new();
-    for site in sites {
-        let Ok(found) = &site.found else { continue };
-        match settings::open_and_closed(&site.member, found.open_config(), &initial_cluster, &params.token) {
+    let mut restores = Vec::new();
+    for member_host in member_hosts {
+        let Ok(inspection) = &member_host.inspection else { continue };
+        match settings::open_and_closed_configs(
+            &member_host.member,
+            inspection.open_config(),
+            &initial_cluster,
+            &params.token,
+        ) {
             Ok((open, closed)) => {
-                let begin = begin(site, found, &initial_cluster, params);
-                works.push(Work { site, found, open, closed, begin });
+                let spec = restore_spec(member_host, inspection, &initial_cluster, params);
+                restores.push(MemberRestore {
+                    member_host,
+                    inspection,
+                    open_config: open,
+                    closed_config: closed,
+                    spec,
+                });
             }
-            Err(why) => checks.push(unusable_config(&site.member.name, why)),
+            Err(reason) => checks.push(unusable_config(&member_host.member.name, reason)),
         }
     }
-    let (named, sealed) = restoring::named(snapshot);
-    let down = live.confirmed.as_ref().ok().map(|seen| {
-        let down = seen.roster.members.iter().filter(|m| !m.healthy);
+    let (snapshot_ref, has_checksum) = restoring::snapshot_ref(snapshot);
+    let down = live.observation.as_ref().ok().map(|observation| {
+        let down = observation.roster.members.iter().filter(|m| !m.healthy);
         down.map(|m| m.name.clone()).collect()
     });
-    let inherited = Inherited::of(snapshot, smallest_quota(works.iter().map(|work| &work.open)));
+    let inherited =
+        InheritedAlarms::for_snapshot(snapshot, smallest_quota(restores.iter().map(|restore| &restore.open_config)));
     checks.extend(inherited.checks());
-    let whole = Whole {
+    let builder = RestorePlanBuilder {
         inherited,
         stop_seconds: STOP_SECONDS,
         target: ClusterTarget::from(record),
-        members: works,
+        members: restores,
         content: snapshot.content.as_ref(),
         token: &params.token,
-        revision: restoring::begins_at(snapshot, params.bump),
-        answering: &live.answering,
+        revision: restoring::initial_revision(snapshot, params.bump),
+        responding_voters: &live.responding_voters,
         down,
     };
-    let (steps, point_of_no_return) = whole.build(&named, sealed);
+    let (steps, point_of_no_return) = builder.build(&snapshot_ref, has_checksum);
     Ok(Plan {
         kind: KIND.name().into(),
         kind_version: KIND.traits().version,
         title: format!("Restore {} from {}", record.name, snapshot.name),
-        params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
+        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
         cluster: Some(record.id.clone()),
         cluster_name: record.name.clone(),
-        hosts: sites.iter().map(|site| site.host.id.clone()).collect(),
+        hosts: member_hosts.iter().map(|member_host| member_host.host.id.clone()).collect(),
         steps,
         checks,
         warnings: warnings(record, params, snapshot, live),
@@ -107,59 +120,61 @@ fn compose(
         expected_seconds: 30,
         class: KIND.traits().class,
         confirm: Some(record.name.clone()),
-        logins: sites.iter().map(|site| login(&site.host)).collect(),
+        logins: member_hosts.iter().map(|member_host| login(&member_host.host)).collect(),
     })
 }
 
-fn begin<'a>(
-    site: &'a Site,
-    found: &'a Found,
+fn restore_spec<'a>(
+    member_host: &'a MemberHost,
+    inspection: &'a HostInspection,
     initial_cluster: &'a str,
     params: &'a RestoreInPlaceParams,
-) -> Begin<'a> {
-    Begin {
-        data_dir: &site.member.data_dir,
-        wal_dir: found.wal_dir.as_deref(),
-        owner: &found.owner,
-        etcdutl: &found.etcdutl,
-        name: &site.member.name,
-        peer_url: &site.member.peer_url,
+) -> RestoreSpec<'a> {
+    RestoreSpec {
+        data_dir: &member_host.member.data_dir,
+        wal_dir: inspection.wal_dir.as_deref(),
+        owner: &inspection.owner,
+        etcdutl: &inspection.etcdutl,
+        name: &member_host.member.name,
+        peer_url: &member_host.member.peer_url,
         initial_cluster,
         token: &params.token,
         bump: params.bump.number().map(|number| number.0),
     }
 }
 
-pub(super) fn unusable_config(member: &str, why: String) -> Check {
+pub(super) fn unusable_config(member: &str, reason: String) -> Check {
     let advice = "Repair the member's configuration first. The member page shows the drift";
-    Check::new("etcd_conf", member, Verdict::Fail, why, advice)
+    Check::new("etcd_conf", member, Verdict::Fail, reason, advice)
 }
 
-pub(super) fn unknown(name: &str) -> Check {
-    let (answer, advice) = ("host not registered", "Add the member's host. A restore must include all members");
-    Check::new("contact", name, Verdict::Fail, answer, advice)
+pub(super) fn unregistered_host_check(name: &str) -> Check {
+    let (message, advice) = ("host not registered", "Add the member's host. A restore must include all members");
+    Check::new("contact", name, Verdict::Fail, message, advice)
 }
 
 /// The members are those that the console expects: a restore makes a cluster of exactly these.
-pub(super) fn members_check(record: &ClusterRecord, live: &Live) -> Check {
+pub(super) fn members_check(record: &ClusterRecord, live: &LiveStatus) -> Check {
     let names: Vec<&str> = record.members.iter().map(|m| m.name.as_str()).collect();
-    let (verdict, answer, advice) = match &live.confirmed {
+    let (verdict, message, advice) = match &live.observation {
         Err(_) if live.revision.is_none() => (
             Verdict::Warn,
             format!("no member is reachable; the inventory lists {}", names.join(", ")),
             "Make sure that this member list is complete and that no other member of this cluster is running",
         ),
-        Err(why) => (
+        Err(reason) => (
             Verdict::Warn,
-            format!("{why}; the inventory lists {}", names.join(", ")),
+            format!("{reason}; the inventory lists {}", names.join(", ")),
             "Make sure that this member list is complete and that no other member of this cluster is running",
         ),
-        Ok(seen) => {
+        Ok(observation) => {
             let expected = |urls: &[String]| record.members.iter().any(|m| urls.contains(&m.peer_url));
-            let strangers = seen.list.members.iter().filter(|m| !expected(&m.peer_urls)).count();
-            let gone =
-                record.members.iter().filter(|m| !seen.list.members.iter().any(|l| l.peer_urls.contains(&m.peer_url)));
-            match strangers + gone.count() {
+            let unexpected = observation.list.members.iter().filter(|m| !expected(&m.peer_urls)).count();
+            let missing = record
+                .members
+                .iter()
+                .filter(|m| !observation.list.members.iter().any(|l| l.peer_urls.contains(&m.peer_url)));
+            match unexpected + missing.count() {
                 0 => (Verdict::Pass, format!("member list confirmed by a quorum: {}", names.join(", ")), ""),
                 _ => (
                     Verdict::Fail,
@@ -169,84 +184,89 @@ pub(super) fn members_check(record: &ClusterRecord, live: &Live) -> Check {
             }
         }
     };
-    Check::new("expected_members", "", verdict, answer, advice)
+    Check::new("expected_members", "", verdict, message, advice)
 }
 
-fn site_checks(site: &Site, snapshot: &Snapshot, bump: Bump) -> Vec<Check> {
-    let name = &site.host.name;
-    let check = |key: &str, verdict, answer: String, advice: &str| Check::new(key, name, verdict, answer, advice);
-    let found = match &site.found {
-        Ok(found) => found,
-        Err(why) => {
+fn host_checks(member_host: &MemberHost, snapshot: &Snapshot, bump: RevisionBump) -> Vec<Check> {
+    let name = &member_host.host.name;
+    let check = |key: &str, verdict, message: String, advice: &str| Check::new(key, name, verdict, message, advice);
+    let inspection = match &member_host.inspection {
+        Ok(inspection) => inspection,
+        Err(reason) => {
             let advice =
                 "A restore must include all members. Fix this problem, or use quorum recovery without this member";
-            return vec![check("contact", Verdict::Fail, why.clone(), advice)];
+            return vec![check("contact", Verdict::Fail, reason.clone(), advice)];
         }
     };
-    let state = if found.ran { "reachable; etcd is running" } else { "reachable; etcd is not running" };
+    let state = if inspection.running { "reachable; etcd is running" } else { "reachable; etcd is not running" };
     let mut checks = vec![check("contact", Verdict::Pass, state.into(), "")];
-    match (found.etcd, found.etcdutl_version) {
+    match (inspection.etcd_version, inspection.etcdutl_version) {
         (None, _) => checks.push(check("version", Verdict::Fail, "etcd not found".into(), "Install etcd first")),
-        (Some(etcd), utl) => {
+        (Some(etcd), etcdutl) => {
             checks.push(restoring::version_check(name, snapshot, etcd, bump));
             let advice = "Install etcdutl from the same release next to etcd";
-            checks.push(match utl {
-                Some(utl) if utl == etcd => {
-                    check("etcdutl", Verdict::Pass, format!("{}, version {utl}", found.etcdutl), "")
+            checks.push(match etcdutl {
+                Some(etcdutl) if etcdutl == etcd => {
+                    check("etcdutl", Verdict::Pass, format!("{}, version {etcdutl}", inspection.etcdutl), "")
                 }
-                Some(utl) => check(
+                Some(etcdutl) => check(
                     "etcdutl",
                     Verdict::Fail,
-                    format!("etcdutl version {utl} does not match etcd version {etcd}"),
+                    format!("etcdutl version {etcdutl} does not match etcd version {etcd}"),
                     advice,
                 ),
                 None => check("etcdutl", Verdict::Fail, "etcdutl not found".into(), advice),
             });
         }
     }
-    checks.push(restoring::disk_check(name, snapshot, found.free));
-    checks.push(restoring::staging_check(name, snapshot.bytes.0, found.staging));
-    checks.extend(found.v2_check(name));
-    if found.owner.is_empty() {
-        let answer = format!("{} not found", site.member.data_dir);
+    checks.push(restoring::disk_check(name, snapshot, inspection.data_free_bytes));
+    checks.push(restoring::staging_check(name, snapshot.bytes.0, inspection.staging_free_bytes));
+    checks.extend(inspection.v2_check(name));
+    if inspection.owner.is_empty() {
+        let message = format!("{} not found", member_host.member.data_dir);
         checks.push(check(
             "data_dir",
             Verdict::Fail,
-            answer,
+            message,
             "Create the directory and make the etcd service user its owner",
         ));
     }
-    if found.held {
-        let answer = "an unfinished operation blocks etcd from starting".to_owned();
+    if inspection.held {
+        let message = "an unfinished operation blocks etcd from starting".to_owned();
         let advice = "A completed restore removes the block. A rollback leaves it in place";
-        checks.push(check("held", Verdict::Warn, answer, advice));
+        checks.push(check("held", Verdict::Warn, message, advice));
     }
-    if found.used {
-        let answer = "an earlier operation already used this token on the host".to_owned();
-        checks.push(check("token_used", Verdict::Fail, answer, "Omit the token to generate a new one"));
+    if inspection.token_used {
+        let message = "an earlier operation already used this token on the host".to_owned();
+        checks.push(check("token_used", Verdict::Fail, message, "Omit the token to generate a new one"));
     }
     checks
 }
 
-fn warnings(record: &ClusterRecord, params: &RestoreInPlaceParams, snapshot: &Snapshot, live: &Live) -> Vec<String> {
+fn warnings(
+    record: &ClusterRecord,
+    params: &RestoreInPlaceParams,
+    snapshot: &Snapshot,
+    live: &LiveStatus,
+) -> Vec<String> {
     let mut warnings = vec![
         format!(
             "{}: {} is unavailable until you open it to clients again.",
-            all_stop(record.members.len()),
+            all_members_stop(record.members.len()),
             record.name
         ),
-        restoring::loss_words(snapshot, live.revision),
+        restoring::data_loss_warning(snapshot, live.revision),
         "Stop the clients first (Kubernetes: the API servers; Patroni: patronictl pause) and restart them \
          afterwards, because leases and locks revert to their state in the snapshot."
             .to_owned(),
     ];
     warnings.extend(restoring::bump_warning(params.bump));
     if snapshot.cluster.as_ref() != Some(&record.id) {
-        let of = if snapshot.cluster_name.is_empty() { "an unknown cluster" } else { &snapshot.cluster_name };
-        warnings.push(format!("This snapshot was not taken from {}. It is from {of}.", record.name));
+        let origin = if snapshot.cluster_name.is_empty() { "an unknown cluster" } else { &snapshot.cluster_name };
+        warnings.push(format!("This snapshot was not taken from {}. It is from {origin}.", record.name));
     }
-    warnings.extend(restoring::users_words(record));
-    warnings.extend(Tolerance::advice(record.members.len()));
+    warnings.extend(restoring::auth_revert_warning(record));
+    warnings.extend(Tolerance::size_advice(record.members.len()));
     warnings
 }
 

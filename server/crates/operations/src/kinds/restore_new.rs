@@ -5,12 +5,12 @@ use super::{install_cluster, restore_in_place::content_guard};
 use crate::{
     certificates,
     context::Planner,
-    effect::{AuthCall, ClusterTarget, Condition, Effect, Place, SnapshotWork},
+    effect::{AuthCall, ClusterTarget, Condition, Effect, LaneLocation, SnapshotWork},
     error::PlanError,
     plan::{Lane, Plan, Step},
-    provision::{Provision, Resolved, Site, Survey, Surveyed, login, same_machine},
-    restoring::{self, Inherited},
-    steps::{Part, accounts, binaries, restore::Begin},
+    provision::{Provision, ProvisionHost, ResolvedRelease, Survey, SurveyedHost, login, same_machine_checks},
+    restoring::{self, InheritedAlarms},
+    steps::{ReversibleActions, accounts, binaries, restore::RestoreSpec},
 };
 use futures::future::join_all;
 use quorate_domain::{
@@ -27,15 +27,17 @@ use quorate_domain::{
 const KIND: OperationKind = OperationKind::RestoreNew;
 
 pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Result<Plan, PlanError> {
-    let snapshot = restoring::snapshot(planner, &params.snapshot).await?;
-    let seen = install_cluster::look(planner, params.install).await.map_err(|error| within("install", error))?;
+    let snapshot = restoring::load_snapshot(planner, &params.snapshot).await?;
+    let inspection =
+        install_cluster::inspect(planner, params.install).await.map_err(|error| prefix_fields("install", error))?;
     restoring::fill_in_bump(planner, &mut params.bump, snapshot.revision, snapshot.cluster.as_ref(), None).await?;
-    params.install = seen.params.clone();
-    let others = planner.inventory.all_clusters().await?;
-    let login = source_login(planner, &snapshot, &others).await;
-    let mut plan = compose(&params, &seen.hosts, &seen.survey, &seen.release, &snapshot, &others, login)?;
-    let hosts = seen.hosts.iter().zip(&seen.survey.hosts);
-    let staging = join_all(hosts.map(|(host, seen)| staging_check(host, seen, &snapshot))).await;
+    params.install = inspection.params.clone();
+    let clusters = planner.inventory.all_clusters().await?;
+    let login = source_login(planner, &snapshot, &clusters).await;
+    let mut plan =
+        build_plan(&params, &inspection.hosts, &inspection.survey, &inspection.release, &snapshot, &clusters, login)?;
+    let hosts = inspection.hosts.iter().zip(&inspection.survey.hosts);
+    let staging = join_all(hosts.map(|(host, surveyed)| staging_check(host, surveyed, &snapshot))).await;
     plan.checks.extend(staging.into_iter().flatten());
     plan.checks.extend(install_cluster::backup_check(planner, &params.install).await);
     Ok(plan)
@@ -50,21 +52,21 @@ async fn source_login<'c>(
 ) -> Option<&'c SecretId> {
     let source = clusters.iter().find(|cluster| Some(&cluster.id) == snapshot.cluster.as_ref())?;
     let id = source.access.as_ref()?;
-    planner.inventory.access(id).await.ok()?.login().is_some().then_some(id)
+    planner.inventory.credentials(id).await.ok()?.login().is_some().then_some(id)
 }
 
 /// Of a host that is not reached another check says so.
-async fn staging_check(host: &HostSummary, seen: &Surveyed, snapshot: &Snapshot) -> Option<Check> {
-    let free = seen.connection.as_ref()?.staging_free().await.ok();
+async fn staging_check(host: &HostSummary, surveyed: &SurveyedHost, snapshot: &Snapshot) -> Option<Check> {
+    let free = surveyed.connection.as_ref()?.staging_free().await.ok();
     Some(restoring::staging_check(&host.name, snapshot.bytes.0, free))
 }
 
 /// Errors of the install's parameters belong at its fields.
-fn within(part: &str, error: PlanError) -> PlanError {
+fn prefix_fields(prefix: &str, error: PlanError) -> PlanError {
     match error {
         PlanError::Invalid(mut fields) => {
             for field in &mut fields {
-                field.field = format!("{part}.{}", field.field);
+                field.field = format!("{prefix}.{}", field.field);
             }
             PlanError::Invalid(fields)
         }
@@ -72,11 +74,11 @@ fn within(part: &str, error: PlanError) -> PlanError {
     }
 }
 
-fn compose(
+fn build_plan(
     params: &RestoreNewParams,
     hosts: &[HostSummary],
     survey: &Survey,
-    release: &Resolved,
+    release: &ResolvedRelease,
     snapshot: &Snapshot,
     others: &[ClusterRecord],
     source_login: Option<&SecretId>,
@@ -88,21 +90,21 @@ fn compose(
     }
     let mut checks = restoring::snapshot_checks(snapshot);
     checks.push(restoring::version_check("", snapshot, install.version, params.bump));
-    checks.extend(Inherited::of(snapshot, install.quota.0).checks());
+    checks.extend(InheritedAlarms::for_snapshot(snapshot, install.quota.0).checks());
     checks.extend(survey.checks(install, hosts));
     checks.extend(release.checks.iter().cloned());
-    checks.extend(same_machine(hosts));
-    checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, seen)| {
-        Some(restoring::disk_check(&host.name, snapshot, Some(seen.facts.as_ref().ok()?.data_free.0)))
+    checks.extend(same_machine_checks(hosts));
+    checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, surveyed)| {
+        Some(restoring::disk_check(&host.name, snapshot, Some(surveyed.facts.as_ref().ok()?.data_free.0)))
     }));
     if install.source == BinarySource::Installed {
-        checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, seen)| {
-            let has = seen.facts.as_ref().ok()?.etcd.binaries.iter().any(|(name, _)| name == "etcdutl");
+        checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, surveyed)| {
+            let has_etcdutl = surveyed.facts.as_ref().ok()?.etcd.binaries.iter().any(|(name, _)| name == "etcdutl");
             let advice = "Install etcdutl from the same release next to etcd, or install etcd from a release archive";
-            (!has).then(|| Check::new("etcdutl", &host.name, Verdict::Fail, "etcdutl not found", advice))
+            (!has_etcdutl).then(|| Check::new("etcdutl", &host.name, Verdict::Fail, "etcdutl not found", advice))
         }));
     }
-    checks.push(apart(&target, install, others));
+    checks.push(isolation_check(&target, install, others));
     let mut warnings = install_cluster::warnings(install, release);
     warnings.extend(restoring::bump_warning(params.bump));
     Ok(Plan {
@@ -121,27 +123,27 @@ fn compose(
         class: KIND.traits().class,
         confirm: None,
         logins: hosts.iter().map(login).collect(),
-        params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
+        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
     })
 }
 
 /// Two clusters with one peer URL or token take each other's members for their own.
-fn apart(target: &ClusterTarget, install: &InstallParams, others: &[ClusterRecord]) -> Check {
+fn isolation_check(target: &ClusterTarget, install: &InstallParams, others: &[ClusterRecord]) -> Check {
     let shares = |other: &&ClusterRecord| {
         other.token == install.token
             || other.members.iter().any(|m| target.members.iter().any(|new| new.peer_url == m.peer_url))
     };
     match others.iter().find(shares) {
         Some(other) => {
-            let answer = format!("{} already uses this token or one of these peer URLs", other.name);
-            Check::new("apart", "", Verdict::Fail, answer, "Choose other hosts or ports, and omit the token")
+            let message = format!("{} already uses this token or one of these peer URLs", other.name);
+            Check::new("apart", "", Verdict::Fail, message, "Choose other hosts or ports, and omit the token")
         }
         None => Check::new("apart", "", Verdict::Pass, "no other cluster uses this token or these peer URLs", ""),
     }
 }
 
 /// A release has etcdutl, and what was installed before is checked when the plan is made; only packages may come without.
-fn restorer(source: &BinarySource, etcdutl: &str) -> Part {
+fn etcdutl_guard(source: &BinarySource, etcdutl: &str) -> ReversibleActions {
     let guard = Effect::Guard {
         condition: Condition::exists(etcdutl),
         otherwise:
@@ -150,7 +152,7 @@ fn restorer(source: &BinarySource, etcdutl: &str) -> Part {
                 .into(),
     };
     let actions = if *source == BinarySource::Package { vec![guard.into()] } else { Vec::new() };
-    Part { actions, undo: Vec::new() }
+    ReversibleActions { actions, undo: Vec::new() }
 }
 
 fn steps(
@@ -161,22 +163,28 @@ fn steps(
     login: Option<&SecretId>,
 ) -> Vec<Step> {
     let install = &params.install;
-    let (named, sealed) = restoring::named(snapshot);
-    let work = |work: fn(_) -> SnapshotWork| vec![Effect::Snapshot(work(named.clone())).into()];
-    let part = Part { actions: work(SnapshotWork::Fetch), undo: work(SnapshotWork::Release) };
-    let mut steps = hosts.until_configuration();
-    steps.push(Step::of("fetch", "Fetch the snapshot from backup storage", vec![Lane::at(target.place(), part)]));
+    let (snapshot_ref, has_checksum) = restoring::snapshot_ref(snapshot);
+    let snapshot_work =
+        |snapshot_work: fn(_) -> SnapshotWork| vec![Effect::Snapshot(snapshot_work(snapshot_ref.clone())).into()];
+    let actions =
+        ReversibleActions { actions: snapshot_work(SnapshotWork::Fetch), undo: snapshot_work(SnapshotWork::Release) };
+    let mut steps = hosts.preparation_steps();
+    steps.push(Step::new(
+        "fetch",
+        "Fetch the snapshot from backup storage",
+        vec![Lane::new(target.location(), actions)],
+    ));
     let members: Vec<String> = target.members.iter().map(|m| format!("{}={}", m.name, m.peer_url)).collect();
     let members = members.join(",");
     let owner = format!("{0}:{0}", accounts::USER);
     let etcdutl = format!("{}/etcdutl", binaries::BIN_DIR);
-    let begin = |site: &Site<'_>| -> (String, String) {
-        let member = &target.members[site.index];
+    let spec = |member_host: &ProvisionHost<'_>| -> (String, String) {
+        let member = &target.members[member_host.index];
         (member.name.clone(), member.peer_url.clone())
     };
-    let of = |site: &Site<'_>, part: &dyn Fn(&Begin<'_>) -> Lane| {
-        let (name, peer_url) = begin(site);
-        part(&Begin {
+    let with_spec = |member_host: &ProvisionHost<'_>, actions: &dyn Fn(&RestoreSpec<'_>) -> Lane| {
+        let (name, peer_url) = spec(member_host);
+        actions(&RestoreSpec {
             data_dir: &install.data_dir,
             wal_dir: None,
             owner: &owner,
@@ -188,44 +196,51 @@ fn steps(
             bump: params.bump.number().map(|number| number.0),
         })
     };
-    let restorer = restorer(&install.source, &etcdutl);
-    steps.push(hosts.step("prepare", "Upload and restore the snapshot", |site| {
-        of(site, &|begin| {
-            let part = restorer.clone().then(begin.prepare(&named, sealed));
-            Lane { unless: Some(begin.prepared()), ..site.lane(part) }
+    let guard = etcdutl_guard(&install.source, &etcdutl);
+    steps.push(hosts.step("prepare", "Upload and restore the snapshot", |member_host| {
+        with_spec(member_host, &|spec| {
+            let actions = guard.clone().then(spec.prepare(&snapshot_ref, has_checksum));
+            Lane { unless: Some(spec.is_prepared()), ..member_host.lane(actions) }
         })
     }));
     steps.extend(install_cluster::certificate_authority(install, target));
     if let Some((from, to)) = login.cloned().zip(target.access.clone()) {
         let copy = Effect::Auth { cluster: target.clone(), call: AuthCall::CopyLogin { from, to } };
-        let lane = Lane::at(Place::Console, Part { actions: vec![copy.into()], undo: Vec::new() });
-        steps.push(Step::of("copy_login", "Copy the etcd login of the source cluster", vec![lane]));
+        let lane = Lane::new(LaneLocation::Console, ReversibleActions { actions: vec![copy.into()], undo: Vec::new() });
+        steps.push(Step::new("copy_login", "Copy the etcd login of the source cluster", vec![lane]));
     }
     steps.push(install_cluster::write_files(install, hosts, target, InitialState::Existing));
-    steps.push(hosts.step("place", "Move the restored data into place", |site| {
-        of(site, &|begin| hosts.placing(site, begin.place()))
+    steps.push(hosts.step("place", "Move the restored data into place", |member_host| {
+        with_spec(member_host, &|spec| hosts.place_data_lane(member_host, spec.move_into_place()))
     }));
-    steps.push(hosts.step("start", "Enable and start etcd on all hosts", |site| hosts.start_restored(site)));
-    steps.push(install_cluster::agreement(target));
+    steps.push(
+        hosts.step("start", "Enable and start etcd on all hosts", |member_host| hosts.start_restored(member_host)),
+    );
+    steps.push(install_cluster::agreement_step(target));
     steps.extend(snapshot.content.as_ref().map(|content| {
-        let at = restoring::begins_at(snapshot, params.bump);
-        let guards = target.members.iter().map(|m| content_guard(target, &m.name, content, at)).collect();
-        let part = Part { actions: guards, undo: Vec::new() };
+        let revision = restoring::initial_revision(snapshot, params.bump);
+        let guards = target.members.iter().map(|m| content_guard(target, &m.name, content, revision)).collect();
+        let actions = ReversibleActions { actions: guards, undo: Vec::new() };
         let title = "Verify that every member matches the snapshot";
-        Step::of("content", title, vec![Lane::at(target.place(), part)])
+        Step::new("content", title, vec![Lane::new(target.location(), actions)])
     }));
-    let clear = Part { actions: vec![Inherited::of(snapshot, install.quota.0).clear(target).into()], undo: Vec::new() };
-    steps.push(Step::of("clear_alarms", "Disarm inherited alarms", vec![Lane::at(target.place(), clear)]));
-    steps.push(install_cluster::verify(&hosts.sites, install, target));
+    let clear = ReversibleActions {
+        actions: vec![InheritedAlarms::for_snapshot(snapshot, install.quota.0).clear(target).into()],
+        undo: Vec::new(),
+    };
+    steps.push(Step::new("clear_alarms", "Disarm inherited alarms", vec![Lane::new(target.location(), clear)]));
+    steps.push(install_cluster::verify_step(&hosts.hosts, install, target));
     steps.extend(hosts.remove_archives());
-    steps.push(hosts.step("tidy", "Remove temporary files", |site| {
-        of(site, &|begin| site.lane(Part { actions: begin.tidy(), undo: Vec::new() }))
+    steps.push(hosts.step("tidy", "Remove temporary files", |member_host| {
+        with_spec(member_host, &|spec| {
+            member_host.lane(ReversibleActions { actions: spec.clean_up(), undo: Vec::new() })
+        })
     }));
-    let mut last = install_cluster::registration(install, target);
-    for lane in &mut last.lanes {
-        lane.actions.extend(work(SnapshotWork::Release));
+    let mut register = install_cluster::register_step(install, target);
+    for lane in &mut register.lanes {
+        lane.actions.extend(snapshot_work(SnapshotWork::Release));
     }
-    steps.push(last);
+    steps.push(register);
     steps
 }
 
@@ -233,7 +248,7 @@ fn steps(
 pub(crate) mod tests {
     use super::*;
     use crate::kinds::install_cluster::tests::{facts, host};
-    use quorate_domain::{install::InstallMember, snapshots::Bump, version::Arch};
+    use quorate_domain::{install::InstallMember, snapshots::RevisionBump, version::Arch};
 
     fn plan_with(others: &[ClusterRecord]) -> Plan {
         let hosts: Vec<HostSummary> = (1..=3).map(host).collect();
@@ -243,11 +258,11 @@ pub(crate) mod tests {
             address: h.address.clone(),
         });
         let install = InstallParams { token: "copy-1".into(), ..InstallParams::new("copy", members.collect()) };
-        let survey = Survey::of(hosts.iter().map(facts).collect());
-        let release = Resolved::of_archive(&install, Arch::Amd64, "ab12");
+        let survey = Survey::from_facts(hosts.iter().map(facts).collect());
+        let release = ResolvedRelease::of_archive(&install, Arch::Amd64, "ab12");
         let snapshot = restoring::tests::sample();
-        let params = RestoreNewParams { snapshot: snapshot.id.clone(), bump: Bump::Not, install };
-        compose(&params, &hosts, &survey, &release, &snapshot, others, None).expect("a plan")
+        let params = RestoreNewParams { snapshot: snapshot.id.clone(), bump: RevisionBump::Disabled, install };
+        build_plan(&params, &hosts, &survey, &release, &snapshot, others, None).expect("a plan")
     }
 
     /// Three fresh hosts.
@@ -256,10 +271,10 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn data_is_there_before_the_first_start_and_verified_before_the_cluster_is_known() {
+    fn data_is_placed_before_start_and_verified_before_registration() {
         let plan = sample_plan();
         let keys: Vec<&str> = plan.steps.iter().map(|s| s.key.as_str()).collect();
-        let wanted = [
+        let expected = [
             "bring_archive",
             "install_binaries",
             "user_and_directories",
@@ -276,30 +291,32 @@ pub(crate) mod tests {
             "tidy",
             "register",
         ];
-        assert_eq!(keys, wanted);
-        assert!(plan.startable(), "{:?}", plan.checks);
+        assert_eq!(keys, expected);
+        assert!(plan.can_start(), "{:?}", plan.checks);
         let conf = serde_json::to_string(&plan.steps[5]).expect("json");
         assert!(conf.contains("initial-cluster-state: 'existing'"), "{conf}");
     }
 
     #[test]
-    fn a_live_cluster_is_never_given_a_twin() {
-        let mut other = crate::membership::sample::scene(3, &[]).record;
-        assert!(!plan_with(std::slice::from_ref(&other)).startable(), "the same peer URLs");
+    fn rejects_the_token_or_peer_urls_of_an_existing_cluster() {
+        let mut other = crate::membership::sample::context(3, &[]).record;
+        assert!(!plan_with(std::slice::from_ref(&other)).can_start(), "the same peer URLs");
         other.members.clear();
-        assert!(plan_with(std::slice::from_ref(&other)).startable());
+        assert!(plan_with(std::slice::from_ref(&other)).can_start());
         other.token = "copy-1".into();
-        assert!(!plan_with(&[other]).startable(), "the same token");
+        assert!(!plan_with(&[other]).can_start(), "the same token");
     }
 
     #[test]
-    fn errors_stand_at_the_fields_of_the_install() {
-        let PlanError::Invalid(fields) = within("install", PlanError::field("name", "no")) else { panic!("fields") };
+    fn install_errors_are_prefixed_with_the_field_name() {
+        let PlanError::Invalid(fields) = prefix_fields("install", PlanError::field("name", "no")) else {
+            panic!("fields")
+        };
         assert_eq!(fields[0].field, "install.name");
     }
 
     #[test]
-    fn the_runbook_is_valid_shell() {
+    fn runbook_is_valid_shell() {
         let script = crate::runbook::render(&sample_plan());
         let check = std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs");
         assert!(check.success(), "{script}");

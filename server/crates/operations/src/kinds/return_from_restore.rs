@@ -2,139 +2,164 @@
 //! undo brings that back. The other way round of `restore_in_place`, by the same holds and with the same words.
 
 use super::restore_in_place::{
-    look::{self, Found, Live, Site},
-    members_check, ports, unknown,
+    inspect::{self, HostInspection, LiveStatus, MemberHost},
+    members_check, ports, unregistered_host_check,
 };
 use crate::{
     config::MemberConfig,
     context::Planner,
-    effect::{Action, ClusterTarget, ClusterUpdate, Effect, Place, SnapshotWork},
+    effect::{Action, ClusterTarget, ClusterUpdate, Effect, LaneLocation, SnapshotWork},
     error::PlanError,
     membership,
     plan::{Lane, Plan, Step},
     provision::login,
-    steps::{Part, current_and_legacy, hold, restore, restore::Begin, restored_note, service},
+    steps::{
+        ReversibleActions, current_and_legacy, hold, restore, restore::RestoreSpec, restored_revision_path, service,
+    },
 };
 use futures::future::join_all;
 use quorate_domain::{
     cluster::ClusterRecord,
     operation::OperationKind,
     plan::{Check, Verdict},
-    snapshots::ReturnParams,
-    words::{all_stop, counted},
+    plural::{all_members_stop, pluralize},
+    snapshots::RevertRestoreParams,
 };
 
 const KIND: OperationKind = OperationKind::ReturnFromRestore;
 
-const URLS: [&str; 2] = ["initial-advertise-peer-urls", "advertise-client-urls"];
+const URL_SETTINGS: [&str; 2] = ["initial-advertise-peer-urls", "advertise-client-urls"];
 
 /// What the restore kept on a host beside the data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Kept {
+struct SavedState {
     /// The configuration before the restore.
     config: Option<MemberConfig>,
     /// The revision that the restore began at.
     revision: Option<u64>,
 }
 
-pub(super) async fn plan(planner: &Planner, mut params: ReturnParams) -> Result<Plan, PlanError> {
-    super::token(planner, &mut params.token)?;
-    let record = membership::record(planner, &params.cluster).await?;
-    if params.restored.is_empty() {
-        params.restored.clone_from(&record.token);
+pub(super) async fn plan(planner: &Planner, mut params: RevertRestoreParams) -> Result<Plan, PlanError> {
+    super::ensure_token(planner, &mut params.token)?;
+    let record = membership::load_record(planner, &params.cluster).await?;
+    if params.restore_token.is_empty() {
+        params.restore_token.clone_from(&record.token);
     }
-    quorate_domain::names::check_name(&params.restored).map_err(|why| PlanError::field("restored", why))?;
-    if [&params.restored, &record.token].contains(&&params.token) {
+    quorate_domain::names::check_name(&params.restore_token).map_err(|reason| PlanError::field("restored", reason))?;
+    if [&params.restore_token, &record.token].contains(&&params.token) {
         return Err(PlanError::field("token", "An earlier operation already used this token. Omit the token"));
     }
-    let (live, sites) = tokio::join!(look::live(planner, &record), look::sites(planner, &record, &params.restored));
-    let (sites, elsewhere) = sites?;
-    let kept = join_all(sites.iter().map(|site| kept(planner, site, &params.restored))).await;
-    compose(&record, &params, &live, &sites, &kept, &elsewhere)
+    let (live, member_hosts) = tokio::join!(
+        inspect::live_status(planner, &record),
+        inspect::inspect_hosts(planner, &record, &params.restore_token)
+    );
+    let (member_hosts, unregistered) = member_hosts?;
+    let saved =
+        join_all(member_hosts.iter().map(|member_host| read_saved_state(planner, member_host, &params.restore_token)))
+            .await;
+    build_plan(&record, &params, &live, &member_hosts, &saved, &unregistered)
 }
 
-async fn kept(planner: &Planner, site: &Site, restored: &str) -> Kept {
-    let Ok(host) = planner.connect(&site.host.id, &site.host.name).await else { return Kept::default() };
-    let Ok(found) = &site.found else { return Kept::default() };
-    let config = found.config.as_kept(&host, restored).await.ok().flatten();
-    let read = async |path: String| {
-        let note = host.read_file(&path, 64, true).await.ok()??;
-        String::from_utf8_lossy(&note.bytes).trim().parse::<u64>().ok()
+async fn read_saved_state(planner: &Planner, member_host: &MemberHost, restore_token: &str) -> SavedState {
+    let Ok(host) = planner.connect(&member_host.host.id, &member_host.host.name).await else {
+        return SavedState::default();
     };
-    let revision = join_all(current_and_legacy(&restored_note(restored)).map(&read)).await.into_iter().flatten().next();
-    Kept { config, revision }
+    let Ok(inspection) = &member_host.inspection else { return SavedState::default() };
+    let config = inspection.config.before_operation(&host, restore_token).await.ok().flatten();
+    let read = async |path: String| {
+        let file = host.read_file(&path, 64, true).await.ok()??;
+        String::from_utf8_lossy(&file.bytes).trim().parse::<u64>().ok()
+    };
+    let revision = join_all(current_and_legacy(&restored_revision_path(restore_token)).map(&read))
+        .await
+        .into_iter()
+        .flatten()
+        .next();
+    SavedState { config, revision }
 }
 
 /// One member with all that its lanes need.
-struct Work<'a> {
-    site: &'a Site,
-    found: &'a Found,
+struct MemberRevert<'a> {
+    member_host: &'a MemberHost,
+    inspection: &'a HostInspection,
     config: &'a MemberConfig,
-    begin: Begin<'a>,
+    spec: RestoreSpec<'a>,
 }
 
-fn compose(
+fn build_plan(
     record: &ClusterRecord,
-    params: &ReturnParams,
-    live: &Live,
-    sites: &[Site],
-    kept: &[Kept],
-    elsewhere: &[String],
+    params: &RevertRestoreParams,
+    live: &LiveStatus,
+    member_hosts: &[MemberHost],
+    saved: &[SavedState],
+    unregistered: &[String],
 ) -> Result<Plan, PlanError> {
     let mut checks = vec![members_check(record, live)];
-    checks.extend(elsewhere.iter().map(|name| unknown(name)));
-    checks.extend(sites.iter().zip(kept).map(|(site, kept)| site_check(site, kept)));
-    checks.extend(kept.iter().find_map(|kept| another_size(record, kept)));
-    let works: Vec<Work<'_>> = sites.iter().zip(kept).filter_map(|(site, kept)| work(site, kept, params)).collect();
-    let revision = kept.iter().filter_map(|kept| kept.revision).max();
-    let steps = steps(record, params, live, &works);
+    checks.extend(unregistered.iter().map(|name| unregistered_host_check(name)));
+    checks.extend(member_hosts.iter().zip(saved).map(|(member_host, saved)| host_check(member_host, saved)));
+    checks.extend(saved.iter().find_map(|saved| member_count_check(record, saved)));
+    let reverts: Vec<MemberRevert<'_>> = member_hosts
+        .iter()
+        .zip(saved)
+        .filter_map(|(member_host, saved)| member_revert(member_host, saved, params))
+        .collect();
+    let revision = saved.iter().filter_map(|saved| saved.revision).max();
+    let steps = steps(record, params, live, &reverts);
     // Clients are let in by the start; what they write from then on must not be taken back in silence.
-    let starts = steps.iter().position(|step| step.key == "start").and_then(|at| u32::try_from(at).ok());
+    let start_index = steps.iter().position(|step| step.key == "start").and_then(|index| u32::try_from(index).ok());
     Ok(Plan {
         kind: KIND.name().into(),
         kind_version: KIND.traits().version,
         title: format!("Revert the restore of {}", record.name),
-        params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
+        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
         cluster: Some(record.id.clone()),
         cluster_name: record.name.clone(),
-        hosts: sites.iter().map(|site| site.host.id.clone()).collect(),
+        hosts: member_hosts.iter().map(|member_host| member_host.host.id.clone()).collect(),
         steps,
         checks,
         warnings: warnings(record, live, revision),
         notes: Vec::new(),
-        point_of_no_return: starts,
+        point_of_no_return: start_index,
         expected_seconds: 20,
         class: KIND.traits().class,
         confirm: Some(record.name.clone()),
-        logins: sites.iter().map(|site| login(&site.host)).collect(),
+        logins: member_hosts.iter().map(|member_host| login(&member_host.host)).collect(),
     })
 }
 
-fn work<'a>(site: &'a Site, kept: &'a Kept, params: &'a ReturnParams) -> Option<Work<'a>> {
-    let (found, config) = (site.found.as_ref().ok()?, kept.config.as_ref()?);
-    let begin = Begin {
-        data_dir: &site.member.data_dir,
-        wal_dir: found.wal_dir.as_deref(),
-        owner: &found.owner,
-        etcdutl: &found.etcdutl,
-        name: &site.member.name,
-        peer_url: &site.member.peer_url,
+fn member_revert<'a>(
+    member_host: &'a MemberHost,
+    saved: &'a SavedState,
+    params: &'a RevertRestoreParams,
+) -> Option<MemberRevert<'a>> {
+    let (inspection, config) = (member_host.inspection.as_ref().ok()?, saved.config.as_ref()?);
+    let spec = RestoreSpec {
+        data_dir: &member_host.member.data_dir,
+        wal_dir: inspection.wal_dir.as_deref(),
+        owner: &inspection.owner,
+        etcdutl: &inspection.etcdutl,
+        name: &member_host.member.name,
+        peer_url: &member_host.member.peer_url,
         initial_cluster: "",
         token: &params.token,
         bump: None,
     };
-    Some(Work { site, found, config, begin })
+    Some(MemberRevert { member_host, inspection, config, spec })
 }
 
-fn site_check(site: &Site, kept: &Kept) -> Check {
-    let name = &site.host.name;
+fn host_check(member_host: &MemberHost, saved: &SavedState) -> Check {
+    let name = &member_host.host.name;
     let advice = "The revert must include all members. Fix this problem first";
-    match (&site.found, &kept.config) {
-        (Err(why), _) => Check::new("contact", name, Verdict::Fail, why, advice),
-        (Ok(found), _) if !found.kept => Check::new("kept", name, Verdict::Fail, "pre-restore data not found", advice),
+    match (&member_host.inspection, &saved.config) {
+        (Err(reason), _) => Check::new("contact", name, Verdict::Fail, reason, advice),
+        (Ok(inspection), _) if !inspection.has_aside_data => {
+            Check::new("kept", name, Verdict::Fail, "pre-restore data not found", advice)
+        }
         (Ok(_), None) => Check::new("kept", name, Verdict::Fail, "pre-restore configuration not found", advice),
         // The old data and listeners would not match the URLs in the inventory, for example after TLS was enabled.
-        (Ok(found), Some(kept)) if URLS.iter().any(|key| kept.get(key) != found.config.get(key)) => {
+        (Ok(inspection), Some(saved))
+            if URL_SETTINGS.iter().any(|key| saved.get(key) != inspection.config.get(key)) =>
+        {
             let advice = "Restore the snapshot that was taken before the restore instead";
             Check::new("kept", name, Verdict::Fail, "the member's URLs have changed since the restore", advice)
         }
@@ -144,94 +169,109 @@ fn site_check(site: &Site, kept: &Kept) -> Check {
 
 /// What a rescue set aside is of a cluster that had lost its quorum: it would not serve again. Fewer members say nothing: a file that
 /// somebody else wrote may name only those who were there when its own one joined.
-fn another_size(record: &ClusterRecord, kept: &Kept) -> Option<Check> {
-    let members = kept.config.as_ref()?.get("initial-cluster")?.split(',').count();
+fn member_count_check(record: &ClusterRecord, saved: &SavedState) -> Option<Check> {
+    let members = saved.config.as_ref()?.get("initial-cluster")?.split(',').count();
     (members > record.members.len()).then(|| {
-        let answer = format!(
+        let message = format!(
             "the saved data is from a cluster of {members} members, but this cluster has {}",
             record.members.len()
         );
         let advice = "Only a restore of the same members can be reverted";
-        Check::new("same_members", "", Verdict::Fail, answer, advice)
+        Check::new("same_members", "", Verdict::Fail, message, advice)
     })
 }
 
-fn warnings(record: &ClusterRecord, live: &Live, revision: Option<u64>) -> Vec<String> {
-    let lost = match (live.revision, revision) {
-        (Some(now), Some(then)) if now.0 >= then => {
-            format!("All writes since the restore will be lost ({}).", counted(now.0 - then, "revision"))
+fn warnings(record: &ClusterRecord, live: &LiveStatus, revision: Option<u64>) -> Vec<String> {
+    let data_loss = match (live.revision, revision) {
+        (Some(current), Some(initial)) if current.0 >= initial => {
+            format!("All writes since the restore will be lost ({}).", pluralize(current.0 - initial, "revision"))
         }
         _ => "All writes since the restore will be lost.".to_owned(),
     };
     vec![
-        format!("{}: {} is unavailable during the revert.", all_stop(record.members.len()), record.name),
-        lost,
+        format!("{}: {} is unavailable during the revert.", all_members_stop(record.members.len()), record.name),
+        data_loss,
         "The revision returns to its pre-restore value. Restart all clients that watch keys (Kubernetes, \
          Patroni, caches)."
             .into(),
     ]
 }
 
-fn steps(record: &ClusterRecord, params: &ReturnParams, live: &Live, works: &[Work<'_>]) -> Vec<Step> {
+fn steps(
+    record: &ClusterRecord,
+    params: &RevertRestoreParams,
+    live: &LiveStatus,
+    reverts: &[MemberRevert<'_>],
+) -> Vec<Step> {
     let target = ClusterTarget::from(record);
-    let each = |key: &str, title: &str, part: &dyn Fn(&Work<'_>) -> Part| {
-        let lane = |work: &Work<'_>| Lane {
-            diagnose: vec![service::journal(&work.site.member.layout.unit)],
-            ..Lane::at(Place::of(&work.site.host), part(work))
+    let step_per_member = |key: &str, title: &str, actions: &dyn Fn(&MemberRevert<'_>) -> ReversibleActions| {
+        let lane = |revert: &MemberRevert<'_>| Lane {
+            diagnose: vec![service::journal(&revert.member_host.member.layout.unit)],
+            ..Lane::new(LaneLocation::for_host(&revert.member_host.host), actions(revert))
         };
-        Step::of(key, title, works.iter().map(lane).collect())
+        Step::new(key, title, reverts.iter().map(lane).collect())
     };
-    let console = |key: &str, title: &str, part: Part| Step::of(key, title, vec![Lane::at(target.place(), part)]);
+    let console = |key: &str, title: &str, actions: ReversibleActions| {
+        Step::new(key, title, vec![Lane::new(target.location(), actions)])
+    };
     let save = |member: &String| {
         Action::from(Effect::Snapshot(SnapshotWork::Save { cluster: target.clone(), member: member.clone() }))
     };
     let mut steps = Vec::new();
-    if !live.answering.is_empty() {
+    if !live.responding_voters.is_empty() {
         // The undo comes last: what was restored is back, and is seen to be.
-        let back = live.confirmed.is_ok().then(|| membership::agree(&target, &[]));
-        let part = Part { actions: live.answering.iter().map(save).collect(), undo: back.into_iter().collect() };
-        let mut step = console("save", "Take a snapshot of every reachable voting member", part);
+        let wait_for_cluster = live.observation.is_ok().then(|| membership::wait_for_agreement(&target, &[]));
+        let actions = ReversibleActions {
+            actions: live.responding_voters.iter().map(save).collect(),
+            undo: wait_for_cluster.into_iter().collect(),
+        };
+        let mut step = console("save", "Take a snapshot of every reachable voting member", actions);
         step.skippable = true;
         steps.push(step);
     }
-    steps.push(each("hold", "Block etcd from starting on every host, even after a reboot", &|work| {
-        hold::hold_part(work.unit(), work.found.before())
+    steps.push(step_per_member("hold", "Block etcd from starting on every host, even after a reboot", &|revert| {
+        hold::reversible_hold(revert.unit(), revert.inspection.prior_state())
     }));
-    if live.answering.len() > 1 {
-        steps.push(each("stop_followers", "Stop the followers before the leader", &|work| {
-            restore::stop_follower(&target, &work.site.member)
+    if live.responding_voters.len() > 1 {
+        steps.push(step_per_member("stop_followers", "Stop the followers before the leader", &|revert| {
+            restore::stop_follower(&target, &revert.member_host.member)
         }));
     }
-    steps.push(each("stop", "Stop all members and verify that they have stopped", &|work| Part {
-        actions: work.stop(),
-        undo: Vec::new(),
+    steps.push(step_per_member("stop", "Stop all members and verify that they have stopped", &|revert| {
+        ReversibleActions { actions: revert.stop(), undo: Vec::new() }
     }));
-    steps.push(each("set_aside", "Move the restored data aside", &|work| work.begin.set_aside()));
-    steps.push(each("bring_back", "Move the pre-restore data back into place", &|work| {
-        work.begin.bring_back(&params.restored)
+    steps.push(step_per_member("set_aside", "Move the restored data aside", &|revert| revert.spec.set_aside()));
+    steps.push(step_per_member("bring_back", "Move the pre-restore data back into place", &|revert| {
+        revert.spec.move_back(&params.restore_token)
     }));
-    steps.push(each("configure", "Write the pre-restore configuration", &|work| {
-        work.config.write(&work.found.config, &params.token)
+    steps.push(step_per_member("configure", "Write the pre-restore configuration", &|revert| {
+        revert.config.write(&revert.inspection.config, &params.token)
     }));
-    steps.push(each("start", "Unblock etcd and start all members", &|work| Part {
-        actions: [hold::lift(work.unit()), hold::start(work.unit())].concat(),
-        undo: [hold::hold(work.unit()), work.stop()].concat(),
+    steps.push(step_per_member("start", "Unblock etcd and start all members", &|revert| ReversibleActions {
+        actions: [hold::lift(revert.unit()), hold::start(revert.unit())].concat(),
+        undo: [hold::hold(revert.unit()), revert.stop()].concat(),
     }));
     steps.push(membership::verify_step(&target, &[], &[], &params.token));
-    let before = works.first().and_then(|work| work.config.get("initial-cluster-token")).unwrap_or_default();
+    let previous_token =
+        reverts.first().and_then(|revert| revert.config.get("initial-cluster-token")).unwrap_or_default();
     let token = |token: &str| vec![ClusterUpdate::token(token)];
-    let part = Part { actions: token(before), undo: token(&record.token) };
-    steps.push(console("note", "Record the pre-restore cluster token", part));
+    let actions = ReversibleActions { actions: token(previous_token), undo: token(&record.token) };
+    steps.push(console("note", "Record the pre-restore cluster token", actions));
     steps
 }
 
-impl Work<'_> {
+impl MemberRevert<'_> {
     fn unit(&self) -> &str {
-        &self.site.member.layout.unit
+        &self.member_host.member.layout.unit
     }
 
     fn stop(&self) -> Vec<Action> {
-        restore::stop(self.unit(), &self.site.member.data_dir, ports(&self.site.member), restore::STOP_SECONDS)
+        restore::stop(
+            self.unit(),
+            &self.member_host.member.data_dir,
+            ports(&self.member_host.member),
+            restore::STOP_SECONDS,
+        )
     }
 }
 
@@ -241,28 +281,37 @@ pub(crate) mod tests {
     use crate::{
         kinds::{
             install_cluster::tests::host,
-            restore_in_place::tests::{CONF, found},
+            restore_in_place::tests::{CONF, inspection},
         },
         membership::sample,
     };
-    use quorate_domain::wide::Wide;
+    use quorate_domain::json_u64::JsonU64;
 
-    fn plan_with(change: impl FnOnce(&mut Vec<Site>, &mut Vec<Kept>)) -> Plan {
-        let scene = sample::scene(3, &[]);
-        let record = ClusterRecord { token: "restored".into(), ..scene.record };
-        let site = |n: u8| {
+    fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut Vec<SavedState>)) -> Plan {
+        let context = sample::context(3, &[]);
+        let record = ClusterRecord { token: "restored".into(), ..context.record };
+        let member_host = |n: u8| {
             let member = record.members[usize::from(n) - 1].clone();
-            Site { member, host: host(n), found: Ok(Found { kept: true, ..found(n) }) }
+            MemberHost {
+                member,
+                host: host(n),
+                inspection: Ok(HostInspection { has_aside_data: true, ..inspection(n) }),
+            }
         };
-        let mut sites: Vec<Site> = (1..=3).map(site).collect();
-        let mut kept =
-            vec![Kept { config: Some(MemberConfig::of_yaml(&CONF.replace("info", "warn"))), revision: Some(1000) }; 3];
-        change(&mut sites, &mut kept);
-        let answering = vec!["lab1".into()];
-        let live = Live { answering, revision: Some(Wide(1500)), confirmed: scene.seen };
+        let mut member_hosts: Vec<MemberHost> = (1..=3).map(member_host).collect();
+        let mut saved = vec![
+            SavedState {
+                config: Some(MemberConfig::from_yaml(&CONF.replace("info", "warn"))),
+                revision: Some(1000)
+            };
+            3
+        ];
+        change(&mut member_hosts, &mut saved);
+        let responding_voters = vec!["lab1".into()];
+        let live = LiveStatus { responding_voters, revision: Some(JsonU64(1500)), observation: context.observation };
         let (restored, token) = ("restored".into(), "20261125-ab12cd34".into());
-        let params = ReturnParams { cluster: record.id.clone(), restored, token };
-        compose(&record, &params, &live, &sites, &kept, &[]).expect("a plan")
+        let params = RevertRestoreParams { cluster: record.id.clone(), restore_token: restored, token };
+        build_plan(&record, &params, &live, &member_hosts, &saved, &[]).expect("a plan")
     }
 
     /// Three members return.
@@ -271,29 +320,31 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn it_says_what_it_loses_and_deletes_nothing() {
+    fn revert_reports_its_data_loss_and_deletes_nothing() {
         let plan = sample_plan();
-        assert!(plan.startable() && plan.confirm.as_deref() == Some("demo"), "{:?}", plan.checks);
+        assert!(plan.can_start() && plan.confirm.as_deref() == Some("demo"), "{:?}", plan.checks);
         assert!(plan.warnings.iter().any(|w| w.contains("500 revisions")), "{:?}", plan.warnings);
         let keys: Vec<&str> = plan.steps.iter().map(|s| s.key.as_str()).collect();
-        let wanted = ["save", "hold", "stop", "set_aside", "bring_back", "configure", "start", "verify", "note"];
-        assert_eq!(keys, wanted);
+        let expected = ["save", "hold", "stop", "set_aside", "bring_back", "configure", "start", "verify", "note"];
+        assert_eq!(keys, expected);
         let last = serde_json::to_string(plan.steps.last().expect("a step")).expect("json");
         assert!(last.contains("demo-1") && last.contains("restored"), "{last}");
     }
 
     #[test]
-    fn without_what_was_kept_there_is_no_way_back() {
-        let fails = |change: fn(&mut Vec<Site>, &mut Vec<Kept>)| !plan_with(change).startable();
-        assert!(fails(|sites, _| sites[2].found.as_mut().expect("found").kept = false));
-        assert!(fails(|_, kept| kept[1].config = None));
-        assert!(fails(|sites, _| sites[0].found = Err("no route".into())));
+    fn revert_needs_matching_saved_data_and_configuration() {
+        let fails = |change: fn(&mut Vec<MemberHost>, &mut Vec<SavedState>)| !plan_with(change).can_start();
+        assert!(fails(|member_hosts, _| member_hosts[2].inspection.as_mut().expect("found").has_aside_data = false));
+        assert!(fails(|_, saved| saved[1].config = None));
+        assert!(fails(|member_hosts, _| member_hosts[0].inspection = Err("no route".into())));
         assert!(fails(
-            |_, kept| kept[1].config = Some(MemberConfig::of_yaml("advertise-client-urls: http://old:2379\n"))
+            |_, saved| saved[1].config = Some(MemberConfig::from_yaml("advertise-client-urls: http://old:2379\n"))
         ));
-        let named = |members: &str| Some(MemberConfig::of_yaml(&format!("{CONF}initial-cluster: '{members}'\n")));
-        let of = |members: &str| plan_with(|_, kept| kept[0].config = named(members)).startable();
-        assert!(!of("a=x,b=x,c=x,d=x"), "a rescue went on without one of them");
-        assert!(of("a=x"), "the first member of a cluster that grew");
+        let config_listing =
+            |members: &str| Some(MemberConfig::from_yaml(&format!("{CONF}initial-cluster: '{members}'\n")));
+        let can_start_with =
+            |members: &str| plan_with(|_, saved| saved[0].config = config_listing(members)).can_start();
+        assert!(!can_start_with("a=x,b=x,c=x,d=x"), "a rescue went on without one of them");
+        assert!(can_start_with("a=x"), "the first member of a cluster that grew");
     }
 }

@@ -16,35 +16,35 @@ use quorate_domain::{
 const KIND: OperationKind = OperationKind::RollingRestart;
 
 pub(super) async fn plan(planner: &Planner, params: RestartParams) -> Result<Plan, PlanError> {
-    let scene = PlanningContext::look(planner, &params.cluster).await?;
-    compose(&scene, &params)
+    let context = PlanningContext::inspect(planner, &params.cluster).await?;
+    build_plan(&context, &params)
 }
 
-fn compose(scene: &PlanningContext, params: &RestartParams) -> Result<Plan, PlanError> {
+fn build_plan(context: &PlanningContext, params: &RestartParams) -> Result<Plan, PlanError> {
     for id in &params.members {
-        scene.seat("members", *id)?;
+        context.find_member("members", *id)?;
     }
-    let seats = scene.leader_last(|s| params.members.is_empty() || params.members.contains(&s.listed.id));
-    let what = match params.members.len() {
-        1 => seats.first().map_or_else(String::new, |seat| seat.name()),
-        _ => format!("{} members, one at a time", seats.len()),
+    let members = context.leader_last(|s| params.members.is_empty() || params.members.contains(&s.listed.id));
+    let subject = match params.members.len() {
+        1 => members.first().map_or_else(String::new, |member| member.name()),
+        _ => format!("{} members, one at a time", members.len()),
     };
-    let mut plan = super::done(KIND, scene, format!("{}: restart {what}", scene.record.name), params)?;
-    let (target, down, outage) = (scene.target(), scene.down(), membership::restart_is_an_outage(scene, 0));
-    for seat in &seats {
-        plan.checks.push(membership::restart_ruling(scene, seat));
-        if let Some(place) = seat.place() {
-            plan.steps.push(membership::restart_step(&target, &down, seat, place, outage));
+    let mut plan = super::base_plan(KIND, context, format!("{}: restart {subject}", context.record.name), params)?;
+    let (target, down, outage) = (context.target(), context.down_names(), membership::restart_is_an_outage(context, 0));
+    for member in &members {
+        plan.checks.push(membership::restart_check(context, member));
+        if let Some(location) = member.location() {
+            plan.steps.push(membership::restart_step(&target, &down, member, location, outage));
         } else {
-            let why = seat.reached.clone().err().unwrap_or_else(|| "host not registered".into());
+            let reason = member.host_access.clone().err().unwrap_or_else(|| "host not registered".into());
             let advice = "Fix the connection to the host, or exclude this member";
-            plan.checks.push(Check::new("contact", seat.name(), Verdict::Fail, why, advice));
+            plan.checks.push(Check::new("contact", member.name(), Verdict::Fail, reason, advice));
         }
     }
-    plan.steps.push(membership::verify_step(&target, &down, &scene.learners(), "rolling-restart"));
-    plan.hosts = seats.iter().filter_map(|seat| Some(seat.host.as_ref()?.id.clone())).collect();
-    plan.confirm = outage.then(|| scene.record.name.clone());
-    plan.expected_seconds = 4 * u32::try_from(seats.len()).unwrap_or(1);
+    plan.steps.push(membership::verify_step(&target, &down, &context.learner_names(), "rolling-restart"));
+    plan.hosts = members.iter().filter_map(|member| Some(member.host.as_ref()?.id.clone())).collect();
+    plan.confirm = outage.then(|| context.record.name.clone());
+    plan.expected_seconds = 4 * u32::try_from(members.len()).unwrap_or(1);
     Ok(plan)
 }
 
@@ -55,22 +55,22 @@ pub(crate) mod tests {
 
     /// Three members restart.
     pub(crate) fn sample_plan() -> Plan {
-        let scene = sample::scene(3, &[]);
-        let params = RestartParams { cluster: scene.record.id.clone(), members: Vec::new() };
-        compose(&scene, &params).expect("a plan")
+        let context = sample::context(3, &[]);
+        let params = RestartParams { cluster: context.record.id.clone(), members: Vec::new() };
+        build_plan(&context, &params).expect("a plan")
     }
 
     #[test]
-    fn the_leader_comes_last_and_a_member_too_many_is_refused() {
+    fn restarts_the_leader_last_and_rejects_quorum_loss() {
         let plan = sample_plan();
         let keys: Vec<&str> = plan.steps.iter().map(|s| s.key.as_str()).collect();
         assert_eq!(keys, ["restart_lab2", "restart_lab3", "restart_lab1", "verify"]);
-        assert!(plan.startable(), "{:?}", plan.checks);
-        let scene = sample::scene(3, &[3]);
-        let params = RestartParams { cluster: scene.record.id.clone(), members: Vec::new() };
-        assert!(!compose(&scene, &params).expect("a plan").startable(), "two of three are left");
-        let scene = sample::scene(2, &[]);
-        let outage = compose(&scene, &params).expect("a plan");
-        assert!(outage.startable() && outage.confirm.as_deref() == Some("demo"), "declared by typing the name");
+        assert!(plan.can_start(), "{:?}", plan.checks);
+        let context = sample::context(3, &[3]);
+        let params = RestartParams { cluster: context.record.id.clone(), members: Vec::new() };
+        assert!(!build_plan(&context, &params).expect("a plan").can_start(), "two of three are left");
+        let context = sample::context(2, &[]);
+        let outage = build_plan(&context, &params).expect("a plan");
+        assert!(outage.can_start() && outage.confirm.as_deref() == Some("demo"), "declared by typing the name");
     }
 }

@@ -1,7 +1,7 @@
 //! Replaces the cluster's CA. The members first trust both CAs, which takes a restart. Clients can then switch their CA file and
 //! their certificate in one change, so the operation waits once. Afterwards the members get new certificates and drop the old CA.
 
-use super::tls::{Node, Restart, Survey, console_step, create_ca, replace_pair, serving};
+use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca, replace_pair, write_and_verify_lane};
 use crate::{
     certificates::{Side, TrustFile, credentials_id},
     context::Planner,
@@ -9,49 +9,49 @@ use crate::{
     error::PlanError,
     membership,
     plan::{Lane, Plan, Step},
-    steps::{Part, files},
+    steps::{ReversibleActions, files},
 };
 use quorate_domain::{
     operation::OperationKind,
     pki::CaSlot,
-    plan::{Check, Question, Verdict},
+    plan::{Check, Confirmation, Verdict},
     tls::TlsParams,
 };
 use std::collections::BTreeSet;
 
 /// A file with more CAs is taken for the operating system's trust store, which must not be overwritten.
-const MOST_CAS: usize = 20;
+const MAX_CAS: usize = 20;
 
 pub(super) async fn plan(planner: &Planner, mut params: TlsParams) -> Result<Plan, PlanError> {
-    let survey = Survey::look(planner, &params.cluster).await?;
-    super::token(planner, &mut params.token)?;
-    compose(&survey, &params)
+    let survey = TlsSurvey::inspect(planner, &params.cluster).await?;
+    super::ensure_token(planner, &mut params.token)?;
+    build_plan(&survey, &params)
 }
 
-fn compose(survey: &Survey, params: &TlsParams) -> Result<Plan, PlanError> {
+fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError> {
     let mut plan = survey.plan(OperationKind::RotateCa, "rotate the CA", params)?;
     plan.checks
-        .extend(survey.unread_checks(Verdict::Fail, "Every member must trust the new CA. Fix this problem first"));
+        .extend(survey.unreadable_checks(Verdict::Fail, "Every member must trust the new CA. Fix this problem first"));
     plan.checks.extend(survey.ca_check(CaSlot::Next));
     plan.checks.extend(survey.nodes.iter().filter_map(trust_check));
     let rotation = Rotation { survey, target: survey.target(), token: &params.token };
     // With an expired CA, a restarted member cannot reconnect to the others.
-    let at_once = survey.locked_out() || survey.nodes.iter().any(|node| node.expired_trust(survey.now).is_some());
+    let simultaneous = survey.locked_out() || survey.nodes.iter().any(|node| node.expired_trust(survey.now).is_some());
     plan.steps.extend(create_ca(survey, CaSlot::Next));
-    if at_once {
-        plan.steps.extend(rotation.at_once());
+    if simultaneous {
+        plan.steps.extend(rotation.simultaneous_steps());
         let warning = "Certificates have expired, so all members restart at the same time. Afterwards, every client needs \
                        the new CA and a new certificate from the Security tab";
         plan.warnings.push(warning.into());
         if !survey.nodes.iter().any(|node| node.has_expired(survey.now)) {
-            let answer = "only the console's client certificate has expired, so the cluster may be healthy";
+            let message = "only the console's client certificate has expired, so the cluster may be healthy";
             let advice =
                 "To avoid the outage, first renew the certificates or enter a new one under Actions → Connection";
-            plan.checks.push(Check::new("console_certificate", "", Verdict::Warn, answer, advice));
+            plan.checks.push(Check::new("console_certificate", "", Verdict::Warn, message, advice));
         }
     } else {
         plan.checks.extend(survey.rolling_checks());
-        plan.steps.extend(rotation.rolling());
+        plan.steps.extend(rotation.rolling_steps());
         let warning =
             "Every client needs a new CA file and a new certificate. The operation waits for you to distribute them";
         plan.warnings.push(warning.into());
@@ -66,7 +66,7 @@ fn compose(survey: &Survey, params: &TlsParams) -> Result<Plan, PlanError> {
     plan.notes.extend(survey.pki.next.as_ref().map(|ca| format!("The new CA is {}", ca.subject)));
     let activation = plan.steps.iter().position(|step| step.key == "activate");
     plan.point_of_no_return = activation.and_then(|step| u32::try_from(step).ok());
-    plan.confirm = (at_once || survey.outage()).then(|| survey.scene.record.name.clone());
+    plan.confirm = (simultaneous || survey.outage()).then(|| survey.context.record.name.clone());
     plan.expected_seconds = 3 * u32::try_from(plan.steps.len()).unwrap_or(1);
     Ok(plan)
 }
@@ -74,139 +74,163 @@ fn compose(survey: &Survey, params: &TlsParams) -> Result<Plan, PlanError> {
 fn trust_check(node: &Node) -> Option<Check> {
     let peer_certificate = node.files.pairs.iter().any(|pair| pair.sides.contains(&Side::Peer));
     let verifies_peers = peer_certificate && node.member.peer_url.starts_with("https:");
-    let system = verifies_peers && node.trust(Side::Peer).is_none()
-        || node.files.trust.iter().any(|file| file.cas.len() > MOST_CAS);
+    let uses_system_store = verifies_peers && node.trust(Side::Peer).is_none()
+        || node.files.trust.iter().any(|file| file.cas.len() > MAX_CAS);
     let advice = "Set trusted-ca-file and peer-trusted-ca-file to a file that only etcd uses";
-    system.then(|| Check::new("trust", node.name(), Verdict::Fail, "the member uses the system's trust store", advice))
+    uses_system_store
+        .then(|| Check::new("trust", node.name(), Verdict::Fail, "the member uses the system's trust store", advice))
 }
 
 struct Rotation<'a> {
-    survey: &'a Survey,
+    survey: &'a TlsSurvey,
     target: ClusterTarget,
     token: &'a str,
 }
 
 impl Rotation<'_> {
-    fn rolling(&self) -> Vec<Step> {
+    fn rolling_steps(&self) -> Vec<Step> {
         let mut steps = self.restarts("trust_both", "Trust both CAs", |file| self.trust_next(file, &file.pem));
         // From here on, new client certificates come from the next CA.
         let trusted = &self.survey.pki.console_trust;
         let (both, old) = (self.credentials(None, &[CaSlot::Next], trusted), self.credentials(None, &[], trusted));
         steps.push(console_step("console", "Trust both CAs in the console", vec![both], vec![old]));
-        let lanes = self.survey.nodes.iter().map(|node| serving(node, &self.target, self.certificates(node)));
-        let question = Question {
+        let lanes =
+            self.survey.nodes.iter().map(|node| write_and_verify_lane(node, &self.target, self.certificates(node)));
+        let confirmation = Confirmation {
             label: "Switch to the new CA".into(),
-            sentence: "The members trust both CAs. On the Security tab, issue a new certificate for every client, and install \
+            prompt: "The members trust both CAs. On the Security tab, issue a new certificate for every client, and install \
                        it with the new CA file. When you continue, clients with the old files lose access."
                 .into(),
         };
         let title = "Replace the members' certificates and verify that they are served";
-        steps.push(Step::of("certificates", title, lanes.collect()).after(question));
+        steps.push(Step::new("certificates", title, lanes.collect()).with_confirmation(confirmation));
         steps.push(Step { key: "verify_certificates".into(), ..self.verify() });
         steps.push(self.activate());
-        let only_new =
-            |file: &TrustFile| Part { actions: vec![write_trust(file, CaSlot::Current, "")], undo: Vec::new() };
+        let only_new = |file: &TrustFile| ReversibleActions {
+            actions: vec![write_trust(file, CaSlot::Current, "")],
+            undo: Vec::new(),
+        };
         steps.extend(self.restarts("drop_old_ca", "Remove the old CA", only_new));
         steps.push(self.verify());
         steps
     }
 
-    fn at_once(&self) -> Vec<Step> {
-        let on_each = |part: &dyn Fn(&Node) -> Part| -> Vec<Lane> {
-            self.survey.nodes.iter().map(|node| Lane::at(node.place(), part(node))).collect()
+    fn simultaneous_steps(&self) -> Vec<Step> {
+        let lane_per_node = |actions: &dyn Fn(&Node) -> ReversibleActions| -> Vec<Lane> {
+            self.survey.nodes.iter().map(|node| Lane::new(node.location(), actions(node))).collect()
         };
-        let write = on_each(&|node: &Node| {
-            node.files.trust.iter().fold(self.certificates(node), |part, file| part.then(self.trust_next(file, "")))
+        let write = lane_per_node(&|node: &Node| {
+            node.files
+                .trust
+                .iter()
+                .fold(self.certificates(node), |actions, file| actions.then(self.trust_next(file, "")))
         });
         // A member reports readiness only once there is a quorum.
-        let restart = on_each(&|node: &Node| {
-            let reset = Run::new(["systemctl", "reset-failed", &node.config.unit]).also_ok(1);
-            Part::run(reset).then(Part::run(Run::new(["systemctl", "restart", "--no-block", &node.config.unit])))
+        let restart = lane_per_node(&|node: &Node| {
+            let reset = Run::new(["systemctl", "reset-failed", &node.config.unit]).allow_status(1);
+            ReversibleActions::run(reset).then(ReversibleActions::run(Run::new([
+                "systemctl",
+                "restart",
+                "--no-block",
+                &node.config.unit,
+            ])))
         });
-        let agree = Part { actions: vec![membership::agree(&self.target, &[])], undo: Vec::new() };
+        let agree =
+            ReversibleActions { actions: vec![membership::wait_for_agreement(&self.target, &[])], undo: Vec::new() };
         vec![
-            Step::of("certificates", "Replace the CA and the members' certificates", write),
+            Step::new("certificates", "Replace the CA and the members' certificates", write),
             self.activate(),
-            Step::of("restart", "Restart all members", restart),
-            Step::of("verify", "Wait until the members follow one leader", vec![Lane::at(self.target.place(), agree)]),
+            Step::new("restart", "Restart all members", restart),
+            Step::new(
+                "verify",
+                "Wait until the members follow one leader",
+                vec![Lane::new(self.target.location(), agree)],
+            ),
         ]
     }
 
     /// Changes each CA file of each member. etcd reads these files only when it starts.
-    fn restarts(&self, stage: &str, what: &str, change: impl Fn(&TrustFile) -> Part) -> Vec<Step> {
+    fn restarts(&self, stage: &str, title: &str, change: impl Fn(&TrustFile) -> ReversibleActions) -> Vec<Step> {
         let (survey, target) = (self.survey, &self.target);
         let step = |node: &Node| {
-            let seat = survey.seat(node)?;
-            let part = node.files.trust.iter().map(&change).reduce(Part::then)?;
+            let member = survey.cluster_member(node)?;
+            let work = node.files.trust.iter().map(&change).reduce(ReversibleActions::then)?;
             let restart =
-                Restart { node, seat, before: target, after: target, outage: survey.outage(), token: self.token };
-            Some(restart.step(stage, format!("{what} on {} and restart it", node.name()), Part::default(), part))
+                Restart { node, member, before: target, after: target, outage: survey.outage(), token: self.token };
+            Some(restart.step(
+                stage,
+                format!("{title} on {} and restart it", node.name()),
+                ReversibleActions::default(),
+                work,
+            ))
         };
         survey.nodes.iter().filter_map(step).collect()
     }
 
-    fn trust_next(&self, file: &TrustFile, also: &str) -> Part {
-        let write = Part { actions: vec![write_trust(file, CaSlot::Next, also)], undo: Vec::new() };
-        files::keep(&file.path, self.token).then(write)
+    fn trust_next(&self, file: &TrustFile, extra_pem: &str) -> ReversibleActions {
+        let write = ReversibleActions { actions: vec![write_trust(file, CaSlot::Next, extra_pem)], undo: Vec::new() };
+        files::back_up(&file.path, self.token).then(write)
     }
 
-    fn certificates(&self, node: &Node) -> Part {
-        let parts = node.files.pairs.iter().map(|pair| replace_pair(node, pair, Issuer::Ca(CaSlot::Next), self.token));
-        parts.fold(Part::default(), Part::then)
+    fn certificates(&self, node: &Node) -> ReversibleActions {
+        let replacements =
+            node.files.pairs.iter().map(|pair| replace_pair(node, pair, Issuer::Ca(CaSlot::Next), self.token));
+        replacements.fold(ReversibleActions::default(), ReversibleActions::then)
     }
 
     /// The point of no return: the old CA's key and the console's old certificate are gone.
     fn activate(&self) -> Step {
-        let own = self.credentials(Some(CaSlot::Current), &[CaSlot::Current], "");
-        let actions = vec![PkiWork::ActivateNextCa.into(), own];
+        let credentials = self.credentials(Some(CaSlot::Current), &[CaSlot::Current], "");
+        let actions = vec![PkiWork::ActivateNextCa.into(), credentials];
         console_step("activate", "Switch the console to the new CA", actions, Vec::new())
     }
 
-    fn credentials(&self, issuer: Option<CaSlot>, trust: &[CaSlot], also: &str) -> Action {
+    fn credentials(&self, issuer: Option<CaSlot>, trust: &[CaSlot], extra_pem: &str) -> Action {
         let access = self.target.access.clone().unwrap_or_else(|| credentials_id(&self.target.name, self.token));
-        PkiWork::ConsoleCredentials { access, issuer, trust: trust.to_vec(), also: also.into() }.into()
+        PkiWork::ConsoleCredentials { access, issuer, trust: trust.to_vec(), extra_pem: extra_pem.into() }.into()
     }
 
     fn verify(&self) -> Step {
-        membership::verify_step(&self.target, &[], &self.survey.scene.learners(), self.token)
+        membership::verify_step(&self.target, &[], &self.survey.context.learner_names(), self.token)
     }
 }
 
-fn write_trust(file: &TrustFile, ca: CaSlot, also: &str) -> Action {
+fn write_trust(file: &TrustFile, ca: CaSlot, extra_pem: &str) -> Action {
     let (owner, group) = (file.ownership.owner.clone(), file.ownership.group.clone());
-    PkiWork::WriteTrust { cas: vec![ca], also: also.into(), path: file.path.clone(), owner, group }.into()
+    PkiWork::WriteTrust { cas: vec![ca], extra_pem: extra_pem.into(), path: file.path.clone(), owner, group }.into()
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::kinds::tls::sample::{keys, refusal, secured, unreachable_after};
+    use crate::kinds::tls::sample::{failure_text, keys, secured, unreachable_after};
 
-    fn plan_of(survey: &Survey) -> Plan {
-        compose(survey, &TlsParams { cluster: survey.scene.record.id.clone(), token: "tok".into() }).expect("a plan")
+    fn plan_for(survey: &TlsSurvey) -> Plan {
+        build_plan(survey, &TlsParams { cluster: survey.context.record.id.clone(), token: "tok".into() })
+            .expect("a plan")
     }
 
     pub(crate) fn sample_plan() -> Plan {
-        plan_of(&secured())
+        plan_for(&secured())
     }
 
     #[test]
-    fn both_cas_are_trusted_while_it_waits_and_the_leader_restarts_last() {
+    fn trusts_both_cas_before_confirmation_and_restarts_leader_last() {
         let plan = sample_plan();
         let expected = "create_ca trust_both_lab2 trust_both_lab3 trust_both_lab1 console certificates verify_certificates \
                         activate drop_old_ca_lab2 drop_old_ca_lab3 drop_old_ca_lab1 verify";
         assert_eq!(keys(&plan), expected);
-        assert_eq!((plan.steps[5].waits.is_some(), plan.point_of_no_return), (true, Some(7)));
-        assert!(plan.startable() && plan.confirm.is_none(), "{:?}", plan.checks);
+        assert_eq!((plan.steps[5].confirmation.is_some(), plan.point_of_no_return), (true, Some(7)));
+        assert!(plan.can_start() && plan.confirm.is_none(), "{:?}", plan.checks);
     }
 
     #[test]
-    fn an_expired_ca_is_replaced_at_once_but_not_by_an_expired_one() {
+    fn expired_ca_is_replaced_on_all_members_at_once_by_a_valid_ca() {
         let mut survey = unreachable_after(11);
-        let plan = plan_of(&survey);
+        let plan = plan_for(&survey);
         assert_eq!(keys(&plan), "create_ca certificates activate restart verify");
-        assert!(plan.startable() && plan.confirm.is_some(), "{:?}", plan.checks);
+        assert!(plan.can_start() && plan.confirm.is_some(), "{:?}", plan.checks);
         survey.pki.next.clone_from(&survey.pki.current);
-        assert!(refusal(&plan_of(&survey)).contains("the next CA"));
+        assert!(failure_text(&plan_for(&survey)).contains("the next CA"));
     }
 }

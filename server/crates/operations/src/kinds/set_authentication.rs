@@ -6,12 +6,12 @@ mod clients;
 use crate::{
     certificates::credentials_id,
     context::Planner,
-    effect::{Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, Place},
+    effect::{Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, LaneLocation},
     error::PlanError,
     membership::{self, PlanningContext},
-    observe::Observed,
+    observe::Observation,
     plan::{Lane, Plan, Step},
-    steps::Part,
+    steps::ReversibleActions,
 };
 use clients::Clients;
 use quorate_domain::{
@@ -35,23 +35,31 @@ struct Facts {
 }
 
 pub(super) async fn plan(planner: &Planner, mut params: AuthenticationParams) -> Result<Plan, PlanError> {
-    let scene = PlanningContext::look(planner, &params.cluster).await?;
-    super::token(planner, &mut params.token)?;
-    let facts = read(planner, &scene, params.enabled).await;
-    compose(&scene, facts, &params)
+    let context = PlanningContext::inspect(planner, &params.cluster).await?;
+    super::ensure_token(planner, &mut params.token)?;
+    let facts = read_facts(planner, &context, params.enabled).await;
+    build_plan(&context, facts, &params)
 }
 
 impl Planner {
     /// A client of the member that leads in `seen`.
-    pub(crate) async fn leader_client(&self, cluster: &ClusterTarget, seen: &Observed) -> Result<MemberClient, String> {
-        let leader = seen.roster.leader.and_then(|id| seen.places.get(&id)).ok_or("the leader is not reachable")?;
+    pub(crate) async fn leader_client(
+        &self,
+        cluster: &ClusterTarget,
+        observation: &Observation,
+    ) -> Result<MemberClient, String> {
+        let leader = observation
+            .roster
+            .leader
+            .and_then(|id| observation.targets.get(&id))
+            .ok_or("the leader is not reachable")?;
         self.client(cluster, leader).await
     }
 }
 
-async fn read(planner: &Planner, scene: &PlanningContext, enabling: bool) -> Result<Facts, String> {
-    let target = scene.target();
-    let client = planner.leader_client(&target, scene.seen.as_ref().map_err(String::clone)?).await?;
+async fn read_facts(planner: &Planner, context: &PlanningContext, enabling: bool) -> Result<Facts, String> {
+    let target = context.target();
+    let client = planner.leader_client(&target, context.observation.as_ref().map_err(String::clone)?).await?;
     let auth = client.auth_state().await.map_err(|error| error.to_string())?;
     if !enabling {
         return Ok(Facts { auth, ..Facts::default() });
@@ -63,19 +71,19 @@ async fn read(planner: &Planner, scene: &PlanningContext, enabling: bool) -> Res
     Ok(Facts { auth, clients: clients.map_err(|error| error.to_string())?, login, withholds_password })
 }
 
-fn compose(
-    scene: &PlanningContext,
+fn build_plan(
+    context: &PlanningContext,
     facts: Result<Facts, String>,
     params: &AuthenticationParams,
 ) -> Result<Plan, PlanError> {
     let verb = if params.enabled { "enable" } else { "disable" };
-    let mut plan = super::done(KIND, scene, format!("{}: {verb} authentication", scene.record.name), params)?;
-    let refusal = |answer: String, advice: &str| Check::new("authentication", "", Verdict::Fail, answer, advice);
+    let mut plan = super::base_plan(KIND, context, format!("{}: {verb} authentication", context.record.name), params)?;
+    let refusal = |message: String, advice: &str| Check::new("authentication", "", Verdict::Fail, message, advice);
     match facts {
         // The check of the member list has the reason.
-        Err(_) if scene.seen.is_err() => {}
-        Err(why) => plan.checks.push(refusal(
-            format!("cannot read the users and roles: {why}"),
+        Err(_) if context.observation.is_err() => {}
+        Err(reason) => plan.checks.push(refusal(
+            format!("cannot read the users and roles: {reason}"),
             "While authentication is enabled, the console needs an etcd user with the role root",
         )),
         Ok(facts) if facts.auth.enabled == params.enabled => {
@@ -85,50 +93,50 @@ fn compose(
             "the console has certificates for this cluster, so it sends no password to members that use http".into(),
             "Enable TLS on all members first",
         )),
-        Ok(facts) if params.enabled => enable(&mut plan, scene, &facts, &params.token),
-        Ok(_) => disable(&mut plan, scene, &params.token),
+        Ok(facts) if params.enabled => enable(&mut plan, context, &facts, &params.token),
+        Ok(_) => disable(&mut plan, context, &params.token),
     }
     Ok(plan)
 }
 
-fn enable(plan: &mut Plan, scene: &PlanningContext, facts: &Facts, token: &str) {
+fn enable(plan: &mut Plan, context: &PlanningContext, facts: &Facts, token: &str) {
     let Facts { auth, clients, login, .. } = facts;
     // An administrator's login from before authentication was disabled stays, because older snapshots require it.
-    let own = login.as_deref().and_then(|name| auth.user(name)).filter(|user| user.is_root());
-    let user = own.map_or(CONSOLE_USER, |EtcdUser { name, .. }| name.as_str());
-    let access = scene.record.access.clone().unwrap_or_else(|| credentials_id(&scene.record.name, token));
-    let target = ClusterTarget { access: Some(access.clone()), ..scene.target() };
+    let root_login = login.as_deref().and_then(|name| auth.user(name)).filter(|user| user.is_root());
+    let user = root_login.map_or(CONSOLE_USER, |EtcdUser { name, .. }| name.as_str());
+    let access = context.record.access.clone().unwrap_or_else(|| credentials_id(&context.record.name, token));
+    let target = ClusterTarget { access: Some(access.clone()), ..context.target() };
 
     let store = vec![
         call(&target, AuthCall::StoreLogin { access: access.clone(), user: user.to_owned() }),
         Effect::UpdateCluster(ClusterUpdate { access: Some(access), ..ClusterUpdate::default() }).into(),
     ];
-    let switch = Part {
+    let switch = ReversibleActions {
         actions: [AuthCall::EnsureRoot, AuthCall::RegisterLogin, AuthCall::Enable].map(|c| call(&target, c)).into(),
         undo: vec![call(&target, AuthCall::Disable)],
     };
     plan.steps = vec![
-        Step::of(
+        Step::new(
             "store_login",
             "Store the console's login",
-            vec![Lane::at(Place::Console, Part { actions: store, undo: Vec::new() })],
+            vec![Lane::new(LaneLocation::Console, ReversibleActions { actions: store, undo: Vec::new() })],
         ),
-        Step::of("enable", "Create the users and enable authentication", vec![Lane::at(target.place(), switch)]),
-        membership::verify_step(&target, &scene.down(), &scene.learners(), token),
+        Step::new("enable", "Create the users and enable authentication", vec![Lane::new(target.location(), switch)]),
+        membership::verify_step(&target, &context.down_names(), &context.learner_names(), token),
     ];
-    plan.confirm = Some(scene.record.name.clone());
+    plan.confirm = Some(context.record.name.clone());
     plan.checks.push(root_check(auth));
-    if own.is_none() && auth.user(user).is_some() {
-        let answer = format!("the etcd user {user} exists and will be replaced by the console's user");
+    if root_login.is_none() && auth.user(user).is_some() {
+        let message = format!("the etcd user {user} exists and will be replaced by the console's user");
         plan.checks.push(Check::new(
             "console_user",
             "",
             Verdict::Warn,
-            answer,
+            message,
             "Move its clients to another user first",
         ));
     }
-    plan.checks.extend(clients.checks(auth, scene.version()));
+    plan.checks.extend(clients.checks(auth, context.version()));
     plan.warnings.push(
         "Every client without credentials loses access as soon as authentication is enabled. Create a user for each \
          client and add it to the client's configuration first."
@@ -150,20 +158,23 @@ fn enable(plan: &mut Plan, scene: &PlanningContext, facts: &Facts, token: &str) 
 }
 
 fn root_check(auth: &EtcdAuth) -> Check {
-    let (verdict, answer) = match auth.user(ROOT) {
+    let (verdict, message) = match auth.user(ROOT) {
         Some(_) => (Verdict::Pass, "the user root exists and keeps its password"),
         None => (Verdict::Warn, "the user root will be created with a random password that is not stored"),
     };
     let advice = "Set the password of root on the Security tab, now or afterwards. You need it to manage etcd without the console";
-    Check::new("root_user", "", verdict, answer, advice)
+    Check::new("root_user", "", verdict, message, advice)
 }
 
-fn disable(plan: &mut Plan, scene: &PlanningContext, token: &str) {
-    let target = scene.target();
-    let switch = Part { actions: vec![call(&target, AuthCall::Disable)], undo: vec![call(&target, AuthCall::Enable)] };
+fn disable(plan: &mut Plan, context: &PlanningContext, token: &str) {
+    let target = context.target();
+    let switch = ReversibleActions {
+        actions: vec![call(&target, AuthCall::Disable)],
+        undo: vec![call(&target, AuthCall::Enable)],
+    };
     plan.steps = vec![
-        Step::of("disable", "Disable authentication", vec![Lane::at(target.place(), switch)]),
-        membership::verify_step(&target, &scene.down(), &scene.learners(), token),
+        Step::new("disable", "Disable authentication", vec![Lane::new(target.location(), switch)]),
+        membership::verify_step(&target, &context.down_names(), &context.learner_names(), token),
     ];
     plan.warnings.push("Every client that can connect to the cluster gets full access to all keys and users.".into());
     plan.notes
@@ -179,15 +190,15 @@ pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
 
-    fn planned(enabled: bool, facts: Result<Facts, String>) -> Plan {
-        let scene = sample::scene(3, &[]);
-        let params = AuthenticationParams { cluster: scene.record.id.clone(), enabled, token: "t-1".into() };
-        compose(&scene, facts, &params).expect("a plan")
+    fn plan_for(enabled: bool, facts: Result<Facts, String>) -> Plan {
+        let context = sample::context(3, &[]);
+        let params = AuthenticationParams { cluster: context.record.id.clone(), enabled, token: "t-1".into() };
+        build_plan(&context, facts, &params).expect("a plan")
     }
 
     /// Authentication is enabled on three members that have no users.
     pub(crate) fn sample_plan() -> Plan {
-        planned(true, Ok(Facts::default()))
+        plan_for(true, Ok(Facts::default()))
     }
 
     fn calls(plan: &Plan) -> Vec<&AuthCall> {
@@ -201,16 +212,16 @@ pub(crate) mod tests {
     fn stored_user(console_user: &str, role: &str) -> String {
         let users = vec![EtcdUser { name: console_user.into(), roles: vec![role.into()] }];
         let (auth, login) = (EtcdAuth { users, ..EtcdAuth::default() }, Some(console_user.into()));
-        match calls(&planned(true, Ok(Facts { auth, login, ..Facts::default() })))[0] {
+        match calls(&plan_for(true, Ok(Facts { auth, login, ..Facts::default() })))[0] {
             AuthCall::StoreLogin { user, .. } => user.clone(),
             other => other.summary(),
         }
     }
 
     #[test]
-    fn the_login_is_stored_and_registered_before_authentication_is_enabled() {
+    fn login_is_stored_and_registered_before_auth_is_enabled() {
         let plan = sample_plan();
-        assert!(plan.startable() && plan.confirm.is_some());
+        assert!(plan.can_start() && plan.confirm.is_some());
         assert!(matches!(
             calls(&plan)[..],
             [AuthCall::StoreLogin { .. }, AuthCall::EnsureRoot, AuthCall::RegisterLogin, AuthCall::Enable]
@@ -219,15 +230,15 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn only_a_login_with_the_role_root_is_kept() {
+    fn only_a_login_with_the_root_role_is_kept() {
         assert_eq!(stored_user("admin", ROOT), "admin");
         assert_eq!(stored_user("monitoring", "reader"), CONSOLE_USER);
     }
 
     #[test]
-    fn a_plan_that_changes_nothing_or_would_lock_the_console_out_cannot_start() {
-        assert!(!planned(false, Ok(Facts::default())).startable());
-        assert!(!planned(false, Err("permission denied".into())).startable());
-        assert!(!planned(true, Ok(Facts { withholds_password: true, ..Facts::default() })).startable());
+    fn rejects_a_no_op_or_a_console_lockout() {
+        assert!(!plan_for(false, Ok(Facts::default())).can_start());
+        assert!(!plan_for(false, Err("permission denied".into())).can_start());
+        assert!(!plan_for(true, Ok(Facts { withholds_password: true, ..Facts::default() })).can_start());
     }
 }

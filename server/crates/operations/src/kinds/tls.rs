@@ -4,15 +4,15 @@
 pub(super) mod sample;
 mod steps;
 
-pub(super) use steps::{Restart, console_step, create_ca, replace_pair, serving};
+pub(super) use steps::{Restart, console_step, create_ca, replace_pair, write_and_verify_lane};
 
 use crate::{
     certificates::{Side, TlsFiles, TrustFile},
     config::MemberConfig,
     context::Planner,
-    effect::{ClusterTarget, MemberTarget, Place},
+    effect::{ClusterTarget, LaneLocation, MemberTarget},
     error::PlanError,
-    membership::{self, PlanningContext, Seat},
+    membership::{self, ClusterMember, PlanningContext},
     plan::Plan,
     provision::login,
 };
@@ -40,8 +40,8 @@ impl Node {
         &self.member.name
     }
 
-    pub fn place(&self) -> Place {
-        Place::of(&self.host)
+    pub fn location(&self) -> LaneLocation {
+        LaneLocation::for_host(&self.host)
     }
 
     /// The file of the CAs that the member accepts on `side`.
@@ -64,107 +64,109 @@ fn has_expired(certificate: &CertificateInfo, now: Timestamp) -> bool {
 }
 
 /// A cluster with the TLS files of its members.
-pub(super) struct Survey {
-    pub scene: PlanningContext,
+pub(super) struct TlsSurvey {
+    pub context: PlanningContext,
     /// The leader is last.
     pub nodes: Vec<Node>,
     /// The other members, with the reason why they could not be read.
-    pub unread: Vec<(String, String)>,
+    pub unreadable: Vec<(String, String)>,
     pub pki: ClusterPki,
     pub now: Timestamp,
 }
 
-impl Survey {
+impl TlsSurvey {
     /// Reads the hosts over SSH. If etcd does not respond, the members are taken from the inventory.
-    pub async fn look(planner: &Planner, id: &ClusterId) -> Result<Self, PlanError> {
-        let scene = PlanningContext::look(planner, id).await?;
-        let pki = planner.inventory.pki(id).await.map_err(|why| PlanError::field("cluster", why))?;
-        let mut unread = Vec::new();
-        let mut records = if scene.seen.is_ok() { scene.records_without(&[]) } else { scene.record.members.clone() };
-        for seat in scene.seats.iter().filter(|seat| seat.record.is_none()) {
-            unread.push((seat.name(), "its host is not registered".to_owned()));
+    pub async fn inspect(planner: &Planner, id: &ClusterId) -> Result<Self, PlanError> {
+        let context = PlanningContext::inspect(planner, id).await?;
+        let pki = planner.inventory.pki(id).await.map_err(|reason| PlanError::field("cluster", reason))?;
+        let mut unreadable = Vec::new();
+        let mut records =
+            if context.observation.is_ok() { context.records_without(&[]) } else { context.record.members.clone() };
+        for member in context.members.iter().filter(|member| member.record.is_none()) {
+            unreadable.push((member.name(), "its host is not registered".to_owned()));
         }
-        let order: Vec<String> = scene.leader_last(|_| true).into_iter().map(Seat::name).collect();
+        let order: Vec<String> = context.leader_last(|_| true).into_iter().map(ClusterMember::name).collect();
         records.sort_by_key(|record| order.iter().position(|name| *name == record.name));
-        let found = join_all(records.iter().map(|record| read(planner, &scene, record))).await;
+        let results = join_all(records.iter().map(|record| read_node(planner, &context, record))).await;
         let mut nodes = Vec::new();
-        for (record, node) in records.into_iter().zip(found) {
+        for (record, node) in records.into_iter().zip(results) {
             match node {
                 Ok(node) => nodes.push(node),
-                Err(why) => unread.push((record.name, why)),
+                Err(reason) => unreadable.push((record.name, reason)),
             }
         }
-        Ok(Self { scene, nodes, unread, pki, now: planner.inventory.now() })
+        Ok(Self { context, nodes, unreadable, pki, now: planner.inventory.now() })
     }
 
     /// The confirmed member, unless the cluster could not be observed.
-    pub fn seat(&self, node: &Node) -> Option<&Seat> {
-        self.scene.seats.iter().find(|seat| seat.name() == node.name())
+    pub fn cluster_member(&self, node: &Node) -> Option<&ClusterMember> {
+        self.context.members.iter().find(|member| member.name() == node.name())
     }
 
     pub fn target(&self) -> ClusterTarget {
-        if self.scene.seen.is_ok() { self.scene.target() } else { ClusterTarget::from(&self.scene.record) }
+        if self.context.observation.is_ok() { self.context.target() } else { ClusterTarget::from(&self.context.record) }
     }
 
     /// Whether etcd cannot be reached and an expired certificate explains it.
     pub fn locked_out(&self) -> bool {
-        let console = self.pki.console.as_ref().is_some_and(|own| has_expired(own, self.now));
-        self.scene.seen.is_err() && (console || self.nodes.iter().any(|node| node.has_expired(self.now)))
+        let console = self.pki.console.as_ref().is_some_and(|certificate| has_expired(certificate, self.now));
+        self.context.observation.is_err() && (console || self.nodes.iter().any(|node| node.has_expired(self.now)))
     }
 
     /// A plan without steps that claims the members' hosts.
-    pub fn plan(&self, kind: OperationKind, what: &str, params: &impl Serialize) -> Result<Plan, PlanError> {
-        let mut plan = super::done(kind, &self.scene, format!("{}: {what}", self.scene.record.name), params)?;
+    pub fn plan(&self, kind: OperationKind, action: &str, params: &impl Serialize) -> Result<Plan, PlanError> {
+        let mut plan =
+            super::base_plan(kind, &self.context, format!("{}: {action}", self.context.record.name), params)?;
         plan.hosts = self.nodes.iter().map(|node| node.host.id.clone()).collect();
-        if self.scene.seen.is_err() {
+        if self.context.observation.is_err() {
             plan.logins = self.nodes.iter().map(|node| login(&node.host)).collect();
         }
         if self.locked_out() {
-            let answer = "etcd does not respond, and certificates have expired";
+            let message = "etcd does not respond, and certificates have expired";
             let advice = "The console uses SSH and the members in its inventory";
-            plan.checks = vec![Check::new("members_confirmed", "", Verdict::Warn, answer, advice)];
+            plan.checks = vec![Check::new("members_confirmed", "", Verdict::Warn, message, advice)];
         }
         Ok(plan)
     }
 
     /// A check for each member that could not be read.
-    pub fn unread_checks(&self, verdict: Verdict, advice: &str) -> Vec<Check> {
-        self.unread.iter().map(|(name, why)| Check::new("contact", name, verdict, why, advice)).collect()
+    pub fn unreadable_checks(&self, verdict: Verdict, advice: &str) -> Vec<Check> {
+        self.unreadable.iter().map(|(name, reason)| Check::new("contact", name, verdict, reason, advice)).collect()
     }
 
     /// Every member must take part in a rolling change: one that is left out could not rejoin.
     pub fn rolling_checks(&self) -> Vec<Check> {
-        let check = |seat: &Seat| {
-            if seat.standing.healthy {
-                return membership::restart_ruling(&self.scene, seat);
+        let check = |member: &ClusterMember| {
+            if member.state.healthy {
+                return membership::restart_check(&self.context, member);
             }
             let advice = "Bring the member back online or remove it first";
-            Check::new("healthy", seat.name(), Verdict::Fail, "the member is not healthy", advice)
+            Check::new("healthy", member.name(), Verdict::Fail, "the member is not healthy", advice)
         };
-        self.scene.seats.iter().map(check).collect()
+        self.context.members.iter().map(check).collect()
     }
 
     /// A failed check if `slot` holds a CA that is not valid now.
     pub fn ca_check(&self, slot: CaSlot) -> Option<Check> {
         let error = quorate_pki::check_dates(&self.pki.ca(slot)?.pem, self.now).err()?;
-        let answer = format!("the {} CA {error}", slot.as_str());
-        Some(Check::new("ca", "", Verdict::Fail, answer, "Import a valid CA on the Security tab"))
+        let message = format!("the {} CA {error}", slot.as_str());
+        Some(Check::new("ca", "", Verdict::Fail, message, "Import a valid CA on the Security tab"))
     }
 
     /// Whether a restart stops writes.
     pub fn outage(&self) -> bool {
-        membership::restart_is_an_outage(&self.scene, 0)
+        membership::restart_is_an_outage(&self.context, 0)
     }
 }
 
-async fn read(planner: &Planner, scene: &PlanningContext, record: &ClusterMemberRecord) -> Result<Node, String> {
+async fn read_node(planner: &Planner, context: &PlanningContext, record: &ClusterMemberRecord) -> Result<Node, String> {
     let host = planner.host_of(record).await.map_err(|error| error.to_string())?;
     let host = host.ok_or("its host is not registered")?;
-    record.layout.steerable()?;
-    let (connection, config) = match scene.seats.iter().find(|seat| seat.name() == record.name) {
-        Some(seat) => {
-            seat.reached.clone()?;
-            (seat.connection.clone().ok_or("its host is unreachable")?, seat.config.clone()?)
+    record.layout.check_controllable()?;
+    let (connection, config) = match context.members.iter().find(|member| member.name() == record.name) {
+        Some(member) => {
+            member.host_access.clone()?;
+            (member.connection.clone().ok_or("its host is unreachable")?, member.config.clone()?)
         }
         None => {
             let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;

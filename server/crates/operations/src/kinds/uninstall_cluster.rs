@@ -7,12 +7,12 @@ use crate::{
     certificates::MANAGED_KEY,
     config::MemberConfig,
     context::Planner,
-    effect::{ClusterTarget, Effect, MemberTarget, NewCluster, Place, Run},
+    effect::{ClusterTarget, Effect, LaneLocation, MemberTarget, NewCluster, Run},
     error::PlanError,
     membership,
     plan::{Lane, Plan, Step},
     provision::login,
-    steps::{Part, retire::Retirement, service},
+    steps::{ReversibleActions, retire::Retirement, service},
 };
 use futures::future::join_all;
 use quorate_domain::{
@@ -22,86 +22,90 @@ use quorate_domain::{
     names::split_url,
     operation::OperationKind,
     plan::{Check, Verdict},
-    words::all_stop,
+    plural::all_members_stop,
 };
 use quorate_etcd::{Consistency, MemberList};
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// For the way to a member and its answer.
-const ANSWER: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 const KIND: OperationKind = OperationKind::UninstallCluster;
 
 /// A recorded member and whether its host was reached.
-struct Site {
+struct UninstallHost {
     member: ClusterMemberRecord,
     host: HostSummary,
-    reached: Result<(), String>,
+    host_access: Result<(), String>,
     /// None if it cannot be read, which does not prevent an uninstall.
     config: Option<MemberConfig>,
     /// Who is in the cluster of the etcd there, as that says by itself; none when it does not answer.
-    list: Option<MemberList>,
+    member_list: Option<MemberList>,
 }
 
 pub(super) async fn plan(planner: &Planner, mut params: UninstallParams) -> Result<Plan, PlanError> {
-    super::token(planner, &mut params.token)?;
-    let record = membership::record(planner, &params.cluster).await?;
-    let (mut sites, mut elsewhere) = (Vec::new(), Vec::new());
+    super::ensure_token(planner, &mut params.token)?;
+    let record = membership::load_record(planner, &params.cluster).await?;
+    let (mut member_hosts, mut unregistered) = (Vec::new(), Vec::new());
     for member in &record.members {
         match planner.host_of(member).await? {
-            Some(host) => sites.push((member.clone(), host)),
-            None => elsewhere.push(member.name.clone()),
+            Some(host) => member_hosts.push((member.clone(), host)),
+            None => unregistered.push(member.name.clone()),
         }
     }
     let target = ClusterTarget::from(&record);
-    let sites = join_all(sites.into_iter().map(async |(member, host)| {
+    let member_hosts = join_all(member_hosts.into_iter().map(async |(member, host)| {
         let connection = planner.connect(&host.id, &host.name).await.map_err(|e| e.to_string());
-        let (reached, config) = match connection.and_then(|connection| member.can_rest().map(|()| connection)) {
-            Ok(connection) => (Ok(()), MemberConfig::read(&connection, &member.layout.unit).await.ok()),
-            Err(why) => (Err(why), None),
-        };
-        let list = timeout(ANSWER, listed(planner, &target, &member)).await.ok().flatten();
-        Site { member, host, reached, config, list }
+        let (host_access, config) =
+            match connection.and_then(|connection| member.check_can_retire().map(|()| connection)) {
+                Ok(connection) => (Ok(()), MemberConfig::read(&connection, &member.layout.unit).await.ok()),
+                Err(reason) => (Err(reason), None),
+            };
+        let member_list = timeout(REQUEST_TIMEOUT, local_member_list(planner, &target, &member)).await.ok().flatten();
+        UninstallHost { member, host, host_access, config, member_list }
     }));
-    compose(&record, &params, &sites.await, &elsewhere)
+    build_plan(&record, &params, &member_hosts.await, &unregistered)
 }
 
 /// `elsewhere`: names of members on hosts that the console does not know.
-fn compose(
+fn build_plan(
     record: &ClusterRecord,
     params: &UninstallParams,
-    sites: &[Site],
-    elsewhere: &[String],
+    member_hosts: &[UninstallHost],
+    unregistered: &[String],
 ) -> Result<Plan, PlanError> {
-    let cluster = Place::Cluster { name: record.name.clone() };
-    let own = sites.iter().filter(|site| site.reached.is_ok() && taken_by(record, site, sites).is_none());
-    let lanes = own.clone().map(|site| rest_lane(site, &params.token)).collect();
-    let keys: Vec<Lane> = own.filter(|_| !record.adopted).filter_map(key_lane).collect();
+    let cluster = LaneLocation::Cluster { name: record.name.clone() };
+    let stoppable = member_hosts.iter().filter(|member_host| {
+        member_host.host_access.is_ok() && foreign_cluster_members(record, member_host, member_hosts).is_none()
+    });
+    let lanes = stoppable.clone().map(|member_host| retire_lane(member_host, &params.token)).collect();
+    let keys: Vec<Lane> = stoppable.filter(|_| !record.adopted).filter_map(key_lane).collect();
     let (notes, point_of_no_return) = match keys.is_empty() {
         true => (Vec::new(), None),
         false => (vec![format!("The members' private TLS keys ({MANAGED_KEY}) are deleted.")], Some(1)),
     };
-    let seen = sites.iter().map(|site| contact(record, site, sites));
-    let note = Part {
+    let host_checks = member_hosts.iter().map(|member_host| contact_check(record, member_host, member_hosts));
+    let unregister = ReversibleActions {
         actions: vec![Effect::ForgetCluster { name: record.name.clone() }.into()],
-        undo: vec![Effect::RegisterCluster(again(record)).into()],
+        undo: vec![Effect::RegisterCluster(to_new_cluster(record)).into()],
     };
-    let mut steps = vec![Step::of("lay_to_rest", "Stop and disable etcd on all hosts, and move the data aside", lanes)];
-    steps.extend((!keys.is_empty()).then(|| Step::of("delete_keys", "Delete the members' private TLS keys", keys)));
-    steps.push(Step::of("forget", "Remove the cluster from the console", vec![Lane::at(cluster, note)]));
+    let mut steps =
+        vec![Step::new("lay_to_rest", "Stop and disable etcd on all hosts, and move the data aside", lanes)];
+    steps.extend((!keys.is_empty()).then(|| Step::new("delete_keys", "Delete the members' private TLS keys", keys)));
+    steps.push(Step::new("forget", "Remove the cluster from the console", vec![Lane::new(cluster, unregister)]));
     Ok(Plan {
         kind: KIND.name().into(),
         kind_version: KIND.traits().version,
         title: format!("Uninstall {}", record.name),
-        params: serde_json::to_value(params).map_err(|e| PlanError::Shape(e.to_string()))?,
+        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
         cluster: Some(record.id.clone()),
         cluster_name: record.name.clone(),
-        hosts: sites.iter().map(|site| site.host.id.clone()).collect(),
+        hosts: member_hosts.iter().map(|member_host| member_host.host.id.clone()).collect(),
         steps,
-        checks: seen.chain(elsewhere.iter().map(unknown)).collect(),
+        checks: host_checks.chain(unregistered.iter().map(unregistered_host_check)).collect(),
         warnings: vec![
-            format!("{}: {} becomes unavailable to all clients.", all_stop(record.members.len()), record.name),
+            format!("{}: {} becomes unavailable to all clients.", all_members_stop(record.members.len()), record.name),
             "The data is moved aside on each host, not deleted. Binaries and configuration are kept. If \
                  etcd is a Debian package, do not purge it: purging deletes /var/lib/etcd."
                 .into(),
@@ -111,84 +115,100 @@ fn compose(
         expected_seconds: 5,
         class: KIND.traits().class,
         confirm: Some(record.name.clone()),
-        logins: sites.iter().map(|site| login(&site.host)).collect(),
+        logins: member_hosts.iter().map(|member_host| login(&member_host.host)).collect(),
     })
 }
 
 /// Who is in the cluster of the etcd on a member's host, in its own opinion.
-async fn listed(planner: &Planner, target: &ClusterTarget, member: &ClusterMemberRecord) -> Option<MemberList> {
+async fn local_member_list(
+    planner: &Planner,
+    target: &ClusterTarget,
+    member: &ClusterMemberRecord,
+) -> Option<MemberList> {
     let client = planner.client(target, &MemberTarget::from(member)).await.ok()?;
-    client.members(Consistency::Serializable, ANSWER).await.ok()
+    client.members(Consistency::Serializable, REQUEST_TIMEOUT).await.ok()
 }
 
 /// How many of `list` the console expects in the cluster, by their addresses: ports and schemes change.
-fn expected(record: &ClusterRecord, list: &MemberList) -> usize {
+fn count_known_members(record: &ClusterRecord, list: &MemberList) -> usize {
     let address = |url: &String| split_url(url).ok().map(|(address, _)| address);
-    let known: Vec<String> = record.members.iter().filter_map(|member| address(&member.peer_url)).collect();
-    let here = |urls: &[String]| urls.iter().filter_map(address).any(|found| known.contains(&found));
-    list.members.iter().filter(|member| here(&member.peer_urls)).count()
+    let known_addresses: Vec<String> = record.members.iter().filter_map(|member| address(&member.peer_url)).collect();
+    let is_known = |urls: &[String]| urls.iter().filter_map(address).any(|address| known_addresses.contains(&address));
+    list.members.iter().filter(|member| is_known(&member.peer_urls)).count()
 }
 
 /// Who shares a cluster with the etcd at `site`, where that is another one than `record`'s by now: somebody made the host part of it.
 /// One that knows another expected member is this cluster's, or of what a restore that ended halfway left of it.
-fn taken_by(record: &ClusterRecord, site: &Site, sites: &[Site]) -> Option<String> {
-    let own = site.list.as_ref()?;
-    let known = expected(record, own);
-    if record.members.len() == 1 || known > 1 {
+fn foreign_cluster_members(
+    record: &ClusterRecord,
+    member_host: &UninstallHost,
+    member_hosts: &[UninstallHost],
+) -> Option<String> {
+    let own_list = member_host.member_list.as_ref()?;
+    let known_count = count_known_members(record, own_list);
+    if record.members.len() == 1 || known_count > 1 {
         return None;
     }
-    let lists = || sites.iter().filter_map(|other| other.list.as_ref());
-    if lists().filter(|list| list.cluster_id == own.cluster_id).count() > 1 {
+    let lists = || member_hosts.iter().filter_map(|other| other.member_list.as_ref());
+    if lists().filter(|list| list.cluster_id == own_list.cluster_id).count() > 1 {
         // Another host here is in it as well: peer URLs may have been changed by hand.
         return None;
     }
-    let others = lists().filter(|list| list.cluster_id != own.cluster_id);
-    let strangers = own.members.len() > known;
-    (strangers || others.map(|list| expected(record, list)).any(|more| more > known)).then(|| {
-        let names = own.members.iter().map(|m| if m.name.is_empty() { m.id.to_string() } else { m.name.clone() });
-        names.collect::<Vec<_>>().join(", ")
-    })
+    let others = lists().filter(|list| list.cluster_id != own_list.cluster_id);
+    let has_unknown_members = own_list.members.len() > known_count;
+    (has_unknown_members || others.map(|list| count_known_members(record, list)).any(|count| count > known_count)).then(
+        || {
+            let names =
+                own_list.members.iter().map(|m| if m.name.is_empty() { m.id.to_string() } else { m.name.clone() });
+            names.collect::<Vec<_>>().join(", ")
+        },
+    )
 }
 
 /// Stops it for good; undo puts the data back and starts it.
-fn rest_lane(site: &Site, token: &str) -> Lane {
-    let (unit, wal_dir) = (&site.member.layout.unit, site.config.as_ref().and_then(wal_dir));
-    let retirement = Retirement { unit, data_dir: &site.member.data_dir, wal_dir: wal_dir.as_deref(), token };
-    let part = Part { undo: retirement.undo(), ..retirement.part() };
-    Lane { diagnose: vec![service::journal(unit)], ..Lane::at(Place::of(&site.host), part) }
+fn retire_lane(member_host: &UninstallHost, token: &str) -> Lane {
+    let (unit, wal_dir) = (&member_host.member.layout.unit, member_host.config.as_ref().and_then(wal_dir));
+    let retirement = Retirement { unit, data_dir: &member_host.member.data_dir, wal_dir: wal_dir.as_deref(), token };
+    let actions = ReversibleActions { undo: retirement.undo(), ..retirement.actions() };
+    Lane { diagnose: vec![service::journal(unit)], ..Lane::new(LaneLocation::for_host(&member_host.host), actions) }
 }
 
 /// Deletes the private key that the console wrote, if the member uses it.
-fn key_lane(site: &Site) -> Option<Lane> {
-    let config = site.config.as_ref()?;
+fn key_lane(member_host: &UninstallHost) -> Option<Lane> {
+    let config = member_host.config.as_ref()?;
     let used = ["key-file", "peer-key-file"].iter().any(|name| config.get(name) == Some(MANAGED_KEY));
-    used.then(|| Lane::at(Place::of(&site.host), Part::run(Run::new(["rm", "-f", MANAGED_KEY]))))
+    used.then(|| {
+        Lane::new(
+            LaneLocation::for_host(&member_host.host),
+            ReversibleActions::run(Run::new(["rm", "-f", MANAGED_KEY])),
+        )
+    })
 }
 
-fn unknown(member: &String) -> Check {
-    let (answer, advice) = ("host not registered", "This member is not stopped. Stop its etcd manually");
-    Check::new("contact", member, Verdict::Warn, answer, advice)
+fn unregistered_host_check(member: &String) -> Check {
+    let (message, advice) = ("host not registered", "This member is not stopped. Stop its etcd manually");
+    Check::new("contact", member, Verdict::Warn, message, advice)
 }
 
-fn contact(record: &ClusterRecord, site: &Site, sites: &[Site]) -> Check {
-    if let Some(names) = taken_by(record, site, sites) {
-        let answer = format!("etcd on this host now belongs to another cluster (members: {names})");
+fn contact_check(record: &ClusterRecord, member_host: &UninstallHost, member_hosts: &[UninstallHost]) -> Check {
+    if let Some(names) = foreign_cluster_members(record, member_host, member_hosts) {
+        let message = format!("etcd on this host now belongs to another cluster (members: {names})");
         let advice = "This etcd keeps running. Stop it manually if it is no longer needed";
-        return Check::new("contact", &site.host.name, Verdict::Warn, answer, advice);
+        return Check::new("contact", &member_host.host.name, Verdict::Warn, message, advice);
     }
-    let advice = match site.member.layout.unit.as_str() {
+    let advice = match member_host.member.layout.unit.as_str() {
         "" => "This member is not stopped. Stop its etcd manually".to_owned(),
         unit => format!("This member is not stopped. Run this command on its host: systemctl disable --now {unit}"),
     };
-    let (verdict, answer) = match &site.reached {
+    let (verdict, message) = match &member_host.host_access {
         Ok(()) => (Verdict::Pass, "reachable"),
-        Err(why) => (Verdict::Warn, why.as_str()),
+        Err(reason) => (Verdict::Warn, reason.as_str()),
     };
-    Check::new("contact", &site.host.name, verdict, answer, advice)
+    Check::new("contact", &member_host.host.name, verdict, message, advice)
 }
 
 /// The cluster as it is registered when undo brings it back.
-fn again(record: &ClusterRecord) -> NewCluster {
+fn to_new_cluster(record: &ClusterRecord) -> NewCluster {
     NewCluster {
         name: record.name.clone(),
         scheme: record.scheme,
@@ -210,48 +230,54 @@ pub(crate) mod tests {
 
     /// Three members go, one of which is on a host that is away.
     pub(crate) fn sample_plan() -> Plan {
-        plan_of([None, None, None])
+        plan_for([None, None, None])
     }
 
     /// The same where the etcds say who is in their clusters.
-    fn plan_of(lists: [Option<MemberList>; 3]) -> Plan {
-        let record = sample::scene(3, &[]).record;
-        let away = |n: u8| if n == 3 { Err("no route to the host".to_owned()) } else { Ok(()) };
-        let sites: Vec<Site> = (1..=3u8)
+    fn plan_for(lists: [Option<MemberList>; 3]) -> Plan {
+        let record = sample::context(3, &[]).record;
+        let host_access = |n: u8| if n == 3 { Err("no route to the host".to_owned()) } else { Ok(()) };
+        let member_hosts: Vec<UninstallHost> = (1..=3u8)
             .zip(&record.members)
             .zip(lists)
-            .map(|((n, member), list)| Site {
+            .map(|((n, member), list)| UninstallHost {
                 member: member.clone(),
                 host: host(n),
-                reached: away(n),
+                host_access: host_access(n),
                 config: None,
-                list,
+                member_list: list,
             })
             .collect();
         let params = UninstallParams { cluster: record.id.clone(), token: "20261125-ab12cd34".into() };
-        compose(&record, &params, &sites, &[]).expect("a plan")
+        build_plan(&record, &params, &member_hosts, &[]).expect("a plan")
     }
 
     #[test]
-    fn nothing_is_deleted_and_all_of_it_comes_back() {
+    fn uninstall_deletes_no_data_and_can_be_rolled_back() {
         let plan = sample_plan();
-        assert!(plan.startable() && plan.confirm.as_deref() == Some("demo"));
+        assert!(plan.can_start() && plan.confirm.as_deref() == Some("demo"));
         assert_eq!(plan.steps[0].lanes.len(), 2, "what is not reached is left alone");
-        let done = serde_json::to_string(&plan.steps[0].lanes[0].actions).expect("json");
-        assert!(!done.contains("\"rm\"") && done.contains("aside-20261125-ab12cd34"), "{done}");
+        let json = serde_json::to_string(&plan.steps[0].lanes[0].actions).expect("json");
+        assert!(!json.contains("\"rm\"") && json.contains("aside-20261125-ab12cd34"), "{json}");
         let undo = serde_json::to_string(&plan.steps[0].lanes[0].undo).expect("json");
         assert!(undo.contains("enable") && undo.contains("/var/lib/etcd/member"), "{undo}");
         assert_eq!(plan.steps[1].lanes[0].undo.len(), 1);
     }
 
     #[test]
-    fn only_keys_of_a_cluster_that_the_console_installed_are_deleted() {
+    fn deletes_only_tls_keys_that_the_console_installed() {
         let deletes = |adopted: bool, key: &str| {
-            let record = ClusterRecord { adopted, ..sample::scene(1, &[]).record };
-            let config = Some(MemberConfig::of_yaml(&format!("client-transport-security:\n  key-file: {key}\n")));
-            let site = Site { member: record.members[0].clone(), host: host(1), reached: Ok(()), config, list: None };
+            let record = ClusterRecord { adopted, ..sample::context(1, &[]).record };
+            let config = Some(MemberConfig::from_yaml(&format!("client-transport-security:\n  key-file: {key}\n")));
+            let member_host = UninstallHost {
+                member: record.members[0].clone(),
+                host: host(1),
+                host_access: Ok(()),
+                config,
+                member_list: None,
+            };
             let params = UninstallParams { cluster: record.id.clone(), token: "t".into() };
-            let plan = compose(&record, &params, &[site], &[]).expect("a plan");
+            let plan = build_plan(&record, &params, &[member_host], &[]).expect("a plan");
             (plan.steps[1].key == "delete_keys", plan.point_of_no_return)
         };
         assert_eq!(deletes(false, MANAGED_KEY), (true, Some(1)));
@@ -259,29 +285,30 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_etcd_that_somebody_made_part_of_another_cluster_goes_on() {
-        let whole = sample::scene(3, &[]).seen.expect("seen").list;
+    fn etcd_that_joined_another_cluster_keeps_running() {
+        let full_list = sample::context(3, &[]).observation.expect("seen").list;
         // The second of them, alone or with others, in a cluster of its own.
         let moved = |others: usize| {
-            let strangers = sample::scene(9, &[]).seats.into_iter().skip(9 - others).map(|seat| seat.listed);
-            let members = std::iter::once(whole.members[1].clone()).chain(strangers).collect();
+            let other_members =
+                sample::context(9, &[]).members.into_iter().skip(9 - others).map(|member| member.listed);
+            let members = std::iter::once(full_list.members[1].clone()).chain(other_members).collect();
             Some(MemberList { cluster_id: 8, members })
         };
         let stopped = |lists| {
-            let lanes = plan_of(lists).steps.remove(0).lanes;
-            lanes.iter().map(|lane| lane.place.name().to_owned()).collect::<Vec<_>>()
+            let lanes = plan_for(lists).steps.remove(0).lanes;
+            lanes.iter().map(|lane| lane.location.name().to_owned()).collect::<Vec<_>>()
         };
-        let own = || Some(whole.clone());
-        assert_eq!(stopped([own(), own(), None]), ["lab1", "lab2"]);
-        let halfway = Some(MemberList { cluster_id: 8, ..whole.clone() });
-        assert_eq!(stopped([own(), halfway, None]), ["lab1", "lab2"], "a restore did not come to its end");
-        assert_eq!(stopped([own(), moved(0), None]), ["lab1"]);
+        let own_list = || Some(full_list.clone());
+        assert_eq!(stopped([own_list(), own_list(), None]), ["lab1", "lab2"]);
+        let partly_restored = Some(MemberList { cluster_id: 8, ..full_list.clone() });
+        assert_eq!(stopped([own_list(), partly_restored, None]), ["lab1", "lab2"], "a restore did not come to its end");
+        assert_eq!(stopped([own_list(), moved(0), None]), ["lab1"]);
         assert_eq!(stopped([None, moved(2), None]), ["lab1"], "nobody else answers");
         assert_eq!(stopped([None, moved(0), None]), ["lab1", "lab2"], "it may be what is left of this one");
-        let said = plan_of([own(), moved(2), None]).checks;
+        let checks = plan_for([own_list(), moved(2), None]).checks;
         assert!(
-            said.iter().any(|check| check.answer.contains("another cluster (members: lab2, lab8, lab9)")),
-            "{said:?}"
+            checks.iter().any(|check| check.message.contains("another cluster (members: lab2, lab8, lab9)")),
+            "{checks:?}"
         );
     }
 }

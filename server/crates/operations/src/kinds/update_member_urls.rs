@@ -3,111 +3,117 @@
 //! requests look for it at both of its places, and an undo takes back the request, the file and the restart, in this order.
 
 mod certificate;
+mod preflight_checks;
 #[cfg(test)]
 pub(crate) mod tests;
-mod ways;
 
 use crate::{
-    config::{Change, MemberConfig},
+    config::{MemberConfig, SettingChange},
     context::Planner,
-    effect::{Action, ClusterTarget, ClusterUpdate, LEARNER_PROMOTED, MemberCall, MemberRef, Place},
+    effect::{Action, ClusterTarget, ClusterUpdate, LEARNER_PROMOTION_BUG, LaneLocation, MemberCall, MemberRef},
     error::PlanError,
-    membership::{self, PlanningContext, Seat},
+    membership::{self, ClusterMember, PlanningContext},
     plan::{Lane, Plan, Step},
-    steps::{Part, begun},
+    steps::{ReversibleActions, start_marker},
 };
+use preflight_checks::UrlPreflight;
 use quorate_domain::{
     cluster::{ClusterMemberRecord, client_url},
     membership::{UpdateUrlsParams, listen_urls},
     operation::OperationKind,
     plan::{Check, Verdict},
 };
-use ways::Ways;
 
 const KIND: OperationKind = OperationKind::UpdateMemberUrls;
 
 pub(super) async fn plan(planner: &Planner, mut params: UpdateUrlsParams) -> Result<Plan, PlanError> {
-    let scene = PlanningContext::look(planner, &params.cluster).await?;
-    super::token(planner, &mut params.token)?;
-    complete(&scene, &mut params)?;
-    let ways = match scene.seat("member", params.member)? {
-        Some(seat) => Ways::look(planner, &scene, seat, &params).await,
-        None => Ways::default(),
+    let context = PlanningContext::inspect(planner, &params.cluster).await?;
+    super::ensure_token(planner, &mut params.token)?;
+    complete_params(&context, &mut params)?;
+    let preflight = match context.find_member("member", params.member)? {
+        Some(member) => UrlPreflight::run(planner, &context, member, &params).await,
+        None => UrlPreflight::default(),
     };
-    compose(&scene, &params, ways)
+    build_plan(&context, &params, preflight)
 }
 
 /// Fills in the URLs that stay, and judges the others.
-fn complete(scene: &PlanningContext, params: &mut UpdateUrlsParams) -> Result<(), PlanError> {
-    let Some(seat) = scene.seat("member", params.member)? else { return Ok(()) };
-    let MemberRef { peer_url, client_url, .. } = seat.member();
-    params.complete(&peer_url, &client_url);
+fn complete_params(context: &PlanningContext, params: &mut UpdateUrlsParams) -> Result<(), PlanError> {
+    let Some(member) = context.find_member("member", params.member)? else { return Ok(()) };
+    let MemberRef { peer_url, client_url, .. } = member.member_ref();
+    params.fill_defaults(&peer_url, &client_url);
     let mut taken = Vec::new();
-    for other in scene.seats.iter().filter(|other| other.listed.id != params.member) {
+    for other in context.members.iter().filter(|other| other.listed.id != params.member) {
         taken.extend(other.listed.peer_urls.iter().chain(&other.listed.client_urls).cloned());
     }
-    let errors = params.validate(&peer_url, &client_url, scene.record.scheme, &taken);
+    let errors = params.validate(&peer_url, &client_url, context.record.scheme, &taken);
     if errors.is_empty() { Ok(()) } else { Err(PlanError::Invalid(errors)) }
 }
 
 /// The client URL that the console uses afterwards. For a member that advertises a wildcard address, it follows the peer URL.
-fn new_client_url(seat: &Seat, params: &UpdateUrlsParams) -> String {
-    let unchanged = seat.member().client_url == params.client_url;
-    let advertised = if unchanged { &seat.listed.client_urls[..] } else { std::slice::from_ref(&params.client_url) };
+fn new_client_url(member: &ClusterMember, params: &UpdateUrlsParams) -> String {
+    let unchanged = member.member_ref().client_url == params.client_url;
+    let advertised = if unchanged { &member.listed.client_urls[..] } else { std::slice::from_ref(&params.client_url) };
     client_url(advertised, std::slice::from_ref(&params.peer_url), None).unwrap_or_else(|| params.client_url.clone())
 }
 
-fn compose(scene: &PlanningContext, params: &UpdateUrlsParams, ways: Ways) -> Result<Plan, PlanError> {
-    let Some(seat) = scene.seat("member", params.member)? else {
-        return super::done(KIND, scene, "Change member URLs".into(), params);
+fn build_plan(
+    context: &PlanningContext,
+    params: &UpdateUrlsParams,
+    preflight: UrlPreflight,
+) -> Result<Plan, PlanError> {
+    let Some(member) = context.find_member("member", params.member)? else {
+        return super::base_plan(KIND, context, "Change member URLs".into(), params);
     };
-    let name = seat.name();
-    let mut plan = super::done(KIND, scene, format!("{}: change the URLs of {name}", scene.record.name), params)?;
-    let moving = Moving::of(scene, seat, params);
-    if !moving.peer() && !moving.client() {
-        let answer = "the member already has these URLs";
-        plan.checks.push(Check::new("urls", name, Verdict::Fail, answer, "Enter a different peer or client URL"));
+    let name = member.name();
+    let mut plan =
+        super::base_plan(KIND, context, format!("{}: change the URLs of {name}", context.record.name), params)?;
+    let change = UrlChange::new(context, member, params);
+    if !change.changes_peer_url() && !change.changes_client_url() {
+        let message = "the member already has these URLs";
+        plan.checks.push(Check::new("urls", name, Verdict::Fail, message, "Enter a different peer or client URL"));
         return Ok(plan);
     }
-    plan.checks.push(membership::restart_ruling(scene, seat));
-    plan.checks.extend(moving.checks(scene));
-    plan.checks.extend(ways.checks);
-    match moving.steps(scene) {
+    plan.checks.push(membership::restart_check(context, member));
+    plan.checks.extend(change.checks(context));
+    plan.checks.extend(preflight.checks);
+    match change.steps(context) {
         Ok(steps) => plan.steps = steps,
-        Err(why) => {
+        Err(reason) => {
             let advice = "Changing the URLs requires editing the member's configuration. Fix this problem first";
-            plan.checks.push(Check::new("etcd_conf", &name, Verdict::Fail, why, advice));
+            plan.checks.push(Check::new("etcd_conf", &name, Verdict::Fail, reason, advice));
         }
     }
-    if let Some(place) = seat.place().filter(|_| !ways.certificates.actions.is_empty()) {
+    if let Some(location) = member.location().filter(|_| !preflight.certificates.actions.is_empty()) {
         let title = format!("Replace the certificate of {name} with one for its new URLs");
-        plan.steps.insert(0, Step::of("certificate", title, vec![Lane::at(place, ways.certificates)]));
+        plan.steps.insert(0, Step::new("certificate", title, vec![Lane::new(location, preflight.certificates)]));
     }
-    plan.hosts.extend(seat.host.as_ref().map(|host| host.id.clone()));
-    if moving.peer() {
-        let wanted = moving.initial_cluster(scene);
-        let (others, checks, hosts) = membership::update_others(scene, &[seat.listed.id], &wanted, &params.token);
+    plan.hosts.extend(member.host.as_ref().map(|host| host.id.clone()));
+    if change.changes_peer_url() {
+        let initial_cluster = change.initial_cluster(context);
+        let (update_step, checks, hosts) =
+            membership::update_others(context, &[member.listed.id], &initial_cluster, &params.token);
         plan.checks.extend(checks);
-        plan.steps.extend(others);
+        plan.steps.extend(update_step);
         plan.hosts.extend(hosts);
     }
-    let (down, learners) = (moving.down_after(scene), scene.learners());
-    plan.steps.push(membership::verify_step(&moving.after, &down, &learners, &params.token));
-    if moving.client() && membership::votes(seat) {
-        let endpoints = membership::endpoints(scene, &[seat.listed.id], std::slice::from_ref(&params.client_url));
+    let (down, learners) = (change.down_after(context), context.learner_names());
+    plan.steps.push(membership::verify_step(&change.after, &down, &learners, &params.token));
+    if change.changes_client_url() && membership::is_voter(member) {
+        let endpoints = membership::endpoints(context, &[member.listed.id], std::slice::from_ref(&params.client_url));
         plan.notes.push(format!("New client endpoints: {endpoints}"));
     }
-    plan.warnings.extend(ways.clients);
-    plan.confirm = moving.outage.then(|| scene.record.name.clone());
+    plan.warnings.extend(preflight.client_warnings);
+    plan.confirm = change.outage.then(|| context.record.name.clone());
     plan.expected_seconds = 8;
     Ok(plan)
 }
 
 /// One member on its way from its URLs to others.
-struct Moving<'p> {
-    seat: &'p Seat,
+struct UrlChange<'p> {
+    member: &'p ClusterMember,
     params: &'p UpdateUrlsParams,
-    who: MemberRef,
+    member_ref: MemberRef,
     /// Members where they are now.
     before: ClusterTarget,
     /// Members where they are in the end.
@@ -118,58 +124,59 @@ struct Moving<'p> {
     outage: bool,
 }
 
-impl<'p> Moving<'p> {
-    fn of(scene: &PlanningContext, seat: &'p Seat, params: &'p UpdateUrlsParams) -> Self {
-        let (who, before) = (seat.member(), scene.target());
+impl<'p> UrlChange<'p> {
+    fn new(context: &PlanningContext, member: &'p ClusterMember, params: &'p UpdateUrlsParams) -> Self {
+        let (member_ref, before) = (member.member_ref(), context.target());
         let (mut after, mut both) = (before.clone(), before.clone());
-        for member in after.members.iter_mut().filter(|m| m.name == who.name) {
-            member.peer_url.clone_from(&params.peer_url);
-            member.client_url = new_client_url(seat, params);
-            both.members.push(member.clone());
+        for target in after.members.iter_mut().filter(|m| m.name == member_ref.name) {
+            target.peer_url.clone_from(&params.peer_url);
+            target.client_url = new_client_url(member, params);
+            both.members.push(target.clone());
         }
-        let outage = membership::restart_is_an_outage(scene, 0) && membership::votes(seat);
-        Self { seat, params, who, before, after, both, outage }
+        let outage = membership::restart_is_an_outage(context, 0) && membership::is_voter(member);
+        Self { member, params, member_ref, before, after, both, outage }
     }
 
-    fn peer(&self) -> bool {
-        self.who.peer_url != self.params.peer_url
+    fn changes_peer_url(&self) -> bool {
+        self.member_ref.peer_url != self.params.peer_url
     }
 
-    fn client(&self) -> bool {
-        self.who.client_url != self.params.client_url
+    fn changes_client_url(&self) -> bool {
+        self.member_ref.client_url != self.params.client_url
     }
 
     /// `initial-cluster` in the end.
-    fn initial_cluster(&self, scene: &PlanningContext) -> String {
-        let new = [(self.who.name.clone(), self.params.peer_url.clone())];
-        membership::initial_cluster(scene, &[self.seat.listed.id], &new)
+    fn initial_cluster(&self, context: &PlanningContext) -> String {
+        let new = [(self.member_ref.name.clone(), self.params.peer_url.clone())];
+        membership::initial_cluster(context, &[self.member.listed.id], &new)
     }
 
     /// Who need not answer after the restart: this member does, even if it was down because nobody found it.
-    fn down_after(&self, scene: &PlanningContext) -> Vec<String> {
-        scene.down().into_iter().filter(|name| *name != self.who.name).collect()
+    fn down_after(&self, context: &PlanningContext) -> Vec<String> {
+        context.down_names().into_iter().filter(|name| *name != self.member_ref.name).collect()
     }
 
-    fn checks(&self, scene: &PlanningContext) -> Vec<Check> {
-        let (mut checks, listed) = (Vec::new(), &self.seat.listed);
-        for (moves, what, urls) in
-            [(self.peer(), "peer", &listed.peer_urls), (self.client(), "client", &listed.client_urls)]
-        {
-            if moves && urls.len() > 1 {
-                let answer = format!("the member has several {what} URLs: {}", urls.join(", "));
+    fn checks(&self, context: &PlanningContext) -> Vec<Check> {
+        let (mut checks, listed) = (Vec::new(), &self.member.listed);
+        for (changes, label, urls) in [
+            (self.changes_peer_url(), "peer", &listed.peer_urls),
+            (self.changes_client_url(), "client", &listed.client_urls),
+        ] {
+            if changes && urls.len() > 1 {
+                let message = format!("the member has several {label} URLs: {}", urls.join(", "));
                 let advice = "The console supports one peer URL and one client URL. Remove the others first, with \
                      etcdctl and in the member's configuration";
-                checks.push(Check::new("urls", &self.who.name, Verdict::Fail, answer, advice));
+                checks.push(Check::new("urls", &self.member_ref.name, Verdict::Fail, message, advice));
             }
         }
-        if self.peer() && !membership::votes(self.seat) {
-            let safe = scene.seen.as_ref().is_ok_and(|seen| seen.updates_learners_safely());
-            let (verdict, answer) = match safe {
+        if self.changes_peer_url() && !membership::is_voter(self.member) {
+            let safe = context.observation.as_ref().is_ok_and(|observation| observation.updates_learners_safely());
+            let (verdict, message) = match safe {
                 true => (Verdict::Pass, "the member remains a learner".to_owned()),
-                false => (Verdict::Fail, format!("the member is a learner, and {LEARNER_PROMOTED}")),
+                false => (Verdict::Fail, format!("the member is a learner, and {LEARNER_PROMOTION_BUG}")),
             };
             let advice = "Promote or remove the learner first, or change only its client URL";
-            checks.push(Check::new("learner", &self.who.name, verdict, answer, advice));
+            checks.push(Check::new("learner", &self.member_ref.name, verdict, message, advice));
         }
         checks
     }
@@ -178,101 +185,118 @@ impl<'p> Moving<'p> {
     ///
     /// # Errors
     /// Its file cannot be written, in words.
-    fn steps(&self, scene: &PlanningContext) -> Result<Vec<Step>, String> {
-        self.seat.reached.clone()?;
-        let place = self.seat.place().ok_or("host not registered")?;
-        let config = self.seat.config.as_ref().map_err(String::clone)?;
-        let file = membership::write(self.seat, &self.settings(scene, config)?, &self.params.token)?;
-        let mut steps = if self.peer() { self.told(scene) } else { Vec::new() };
-        steps.extend(file.map(|(place, file)| self.written(scene, place, file)));
-        steps.push(self.restarted(scene, place));
-        let note = ClusterUpdate::members;
-        let part = Part { actions: vec![note(self.records(scene))], undo: vec![note(scene.record.members.clone())] };
-        let title = format!("Record the new URLs of {} in the inventory", self.who.name);
-        steps.push(Step::of("record", title, vec![Lane::at(self.before.place(), part)]));
+    fn steps(&self, context: &PlanningContext) -> Result<Vec<Step>, String> {
+        self.member.host_access.clone()?;
+        let location = self.member.location().ok_or("host not registered")?;
+        let config = self.member.config.as_ref().map_err(String::clone)?;
+        let file = membership::settings_actions(self.member, &self.settings(context, config)?, &self.params.token)?;
+        let mut steps = if self.changes_peer_url() { self.update_peer_steps(context) } else { Vec::new() };
+        steps.extend(file.map(|(location, file)| self.write_step(context, location, file)));
+        steps.push(self.restart_step(context, location));
+        let update = ClusterUpdate::members;
+        let actions = ReversibleActions {
+            actions: vec![update(self.records(context))],
+            undo: vec![update(context.record.members.clone())],
+        };
+        let title = format!("Record the new URLs of {} in the inventory", self.member_ref.name);
+        steps.push(Step::new("record", title, vec![Lane::new(self.before.location(), actions)]));
         Ok(steps)
     }
 
-    fn settings(&self, scene: &PlanningContext, config: &MemberConfig) -> Result<Vec<Change<'static>>, String> {
+    fn settings(
+        &self,
+        context: &PlanningContext,
+        config: &MemberConfig,
+    ) -> Result<Vec<SettingChange<'static>>, String> {
         let listen = |key: &str, from: &str, to: &str| {
             let present = config.get(key).ok_or_else(|| format!("{key} is not set in {}", config.main_file().path))?;
             listen_urls(present, from, to).map(Some)
         };
         let text = |value: &str| Some(value.to_owned());
-        let (who, to) = (&self.who, self.params);
+        let (member_ref, to) = (&self.member_ref, self.params);
         let mut settings = Vec::new();
-        if self.peer() {
-            settings.push(("listen-peer-urls", listen("listen-peer-urls", &who.peer_url, &to.peer_url)?));
+        if self.changes_peer_url() {
+            settings.push(("listen-peer-urls", listen("listen-peer-urls", &member_ref.peer_url, &to.peer_url)?));
             settings.push(("initial-advertise-peer-urls", text(&to.peer_url)));
-            settings.extend(membership::as_existing(&self.initial_cluster(scene)));
+            settings.extend(membership::existing_cluster_settings(&self.initial_cluster(context)));
         }
-        if self.client() {
-            settings.push(("listen-client-urls", listen("listen-client-urls", &who.client_url, &to.client_url)?));
+        if self.changes_client_url() {
+            settings
+                .push(("listen-client-urls", listen("listen-client-urls", &member_ref.client_url, &to.client_url)?));
             settings.push(("advertise-client-urls", text(&to.client_url)));
         }
         Ok(settings)
     }
 
-    fn update(&self, target: &ClusterTarget, to: &str) -> Action {
-        let call = MemberCall::UpdatePeer { member: self.who.clone(), to: to.to_owned(), outage: self.outage };
-        membership::call(target, call)
+    fn update_peer_url(&self, target: &ClusterTarget, to: &str) -> Action {
+        let call = MemberCall::UpdatePeer { member: self.member_ref.clone(), to: to.to_owned(), outage: self.outage };
+        membership::call_action(target, call)
     }
 
     /// The leader hands over, and etcd is told.
-    fn told(&self, scene: &PlanningContext) -> Vec<Step> {
-        let (who, mut steps) = (&self.who, Vec::new());
-        if scene.roster.leader == Some(self.seat.listed.id) && scene.voters() > 1 {
-            let title = format!("Transfer leadership away from {}", who.name);
-            let call = MemberCall::StepAside(who.clone());
+    fn update_peer_steps(&self, context: &PlanningContext) -> Vec<Step> {
+        let (member_ref, mut steps) = (&self.member_ref, Vec::new());
+        if context.roster.leader == Some(self.member.listed.id) && context.voter_count() > 1 {
+            let title = format!("Transfer leadership away from {}", member_ref.name);
+            let call = MemberCall::StepDown(member_ref.clone());
             steps.push(membership::call_step("step_aside", &title, &self.before, call, None));
         }
-        let part = Part {
-            actions: vec![self.update(&self.before, &self.params.peer_url)],
-            undo: vec![self.update(&self.both, &who.peer_url)],
+        let actions = ReversibleActions {
+            actions: vec![self.update_peer_url(&self.before, &self.params.peer_url)],
+            undo: vec![self.update_peer_url(&self.both, &member_ref.peer_url)],
         };
-        let title = format!("Update the peer URL of {} to {}", who.name, self.params.peer_url);
-        steps.push(Step::of("update_peer_url", title, vec![Lane::at(self.before.place(), part)]));
+        let title = format!("Update the peer URL of {} to {}", member_ref.name, self.params.peer_url);
+        steps.push(Step::new("update_peer_url", title, vec![Lane::new(self.before.location(), actions)]));
         steps
     }
 
     /// Writes the file. Undo needs more than the file: etcd lists the old URL again before the member comes back at it, and it
     /// comes back by a restart only if it was restarted, because a needless one could stop writes.
-    fn written(&self, scene: &PlanningContext, place: Place, file: Part) -> Step {
-        let (note, never) = begun(&self.params.token, "write_urls");
-        let (restart_note, never_restarted) = begun(&self.params.token, "restart_urls");
-        let listed = self.peer().then(|| self.update(&self.both, &self.who.peer_url));
-        let once =
+    fn write_step(&self, context: &PlanningContext, location: LaneLocation, file: ReversibleActions) -> Step {
+        let (marker, not_started) = start_marker(&self.params.token, "write_urls");
+        let (restart_marker, never_restarted) = start_marker(&self.params.token, "restart_urls");
+        let revert_peer_url =
+            self.changes_peer_url().then(|| self.update_peer_url(&self.both, &self.member_ref.peer_url));
+        let if_restarted =
             |actions: Vec<Action>| actions.into_iter().map(|action| action.unless(never_restarted.clone())).collect();
-        let back = |undo| Part { actions: Vec::new(), undo };
-        let note = note.then(back(restart_note.undo));
-        let mut restarted = membership::restarted(&self.before, &scene.down(), self.seat);
-        let part = if self.outage {
+        let on_rollback = |undo| ReversibleActions { actions: Vec::new(), undo };
+        let marker = marker.then(on_rollback(restart_marker.undo));
+        let mut restart = membership::restart_actions(&self.before, &context.down_names(), self.member);
+        let work = if self.outage {
             // Nobody is left to confirm anything until the member is back where the others look for it.
-            let agreed = restarted.split_off(1);
-            note.then(back(once(agreed)))
-                .then(back(listed.into_iter().collect()))
-                .then(back(once(restarted)))
+            let wait_for_agreement = restart.split_off(1);
+            marker
+                .then(on_rollback(if_restarted(wait_for_agreement)))
+                .then(on_rollback(revert_peer_url.into_iter().collect()))
+                .then(on_rollback(if_restarted(restart)))
                 .then(file)
         } else {
-            let again = [membership::before_restart(&self.both, self.seat, self.outage), restarted].concat();
-            note.then(back(once(again))).then(file).then(back(listed.into_iter().collect()))
+            let guarded_restart = [membership::before_restart(&self.both, self.member, self.outage), restart].concat();
+            marker
+                .then(on_rollback(if_restarted(guarded_restart)))
+                .then(file)
+                .then(on_rollback(revert_peer_url.into_iter().collect()))
         };
-        let lane = Lane { undo_unless: Some(never), ..Lane::at(place, part) };
-        Step::of("write_urls", format!("Write the new URLs to the configuration of {}", self.who.name), vec![lane])
+        let lane = Lane { undo_unless: Some(not_started), ..Lane::new(location, work) };
+        Step::new(
+            "write_urls",
+            format!("Write the new URLs to the configuration of {}", self.member_ref.name),
+            vec![lane],
+        )
     }
 
-    fn restarted(&self, scene: &PlanningContext, place: Place) -> Step {
-        let mut actions = membership::before_restart(&self.both, self.seat, self.outage);
-        actions.extend(begun(&self.params.token, "restart_urls").0.actions);
-        actions.extend(membership::restarted(&self.after, &self.down_after(scene), self.seat));
-        membership::restart_of(self.seat, place, actions)
+    fn restart_step(&self, context: &PlanningContext, location: LaneLocation) -> Step {
+        let mut actions = membership::before_restart(&self.both, self.member, self.outage);
+        actions.extend(start_marker(&self.params.token, "restart_urls").0.actions);
+        actions.extend(membership::restart_actions(&self.after, &self.down_after(context), self.member));
+        membership::restart_step_with(self.member, location, actions)
     }
 
-    fn records(&self, scene: &PlanningContext) -> Vec<ClusterMemberRecord> {
-        let mut records = scene.records_without(&[]);
-        for record in records.iter_mut().filter(|record| record.name == self.who.name) {
+    fn records(&self, context: &PlanningContext) -> Vec<ClusterMemberRecord> {
+        let mut records = context.records_without(&[]);
+        for record in records.iter_mut().filter(|record| record.name == self.member_ref.name) {
             record.peer_url.clone_from(&self.params.peer_url);
-            record.client_url = new_client_url(self.seat, self.params);
+            record.client_url = new_client_url(self.member, self.params);
         }
         records
     }

@@ -28,30 +28,30 @@ pub(super) async fn plan(planner: &Planner, kind: OperationKind, mut params: Upg
     if params.download_url.is_empty() {
         params.download_url = planner.inventory.download_url();
     } else {
-        check_download_url(&params.download_url).map_err(|why| PlanError::field("download_url", why))?;
+        check_download_url(&params.download_url).map_err(|reason| PlanError::field("download_url", reason))?;
     }
     if params.source == Some(BinarySource::Installed) {
         return Err(PlanError::field("source", "Use download, push or package"));
     }
-    super::token(planner, &mut params.token)?;
-    let scene = PlanningContext::look(planner, &params.cluster).await?;
-    let nodes = match nodes::inspect(&scene).await {
+    super::ensure_token(planner, &mut params.token)?;
+    let context = PlanningContext::inspect(planner, &params.cluster).await?;
+    let nodes = match nodes::inspect(&context).await {
         Ok(nodes) => nodes,
         Err(failed) => {
-            let mut plan = empty_plan(kind, &scene, &params)?;
+            let mut plan = empty_plan(kind, &context, &params)?;
             plan.checks.extend(failed);
             return Ok(plan);
         }
     };
-    let from = starting_version(kind, &nodes, params.version).map_err(|why| PlanError::field("version", why))?;
+    let from = starting_version(kind, &nodes, params.version).map_err(|reason| PlanError::field("version", reason))?;
     let releases = releases::find(&nodes, from, &mut params).await?;
     let (path, overridden) = (releases.path.as_slice(), params.ignore_client_checks);
     let (patroni, v2, storage) = tokio::join!(
-        upgrade_clients::patroni_checks(planner, &scene, path, overridden),
-        upgrade_clients::v2_data(planner, &scene, path, overridden),
+        upgrade_clients::patroni_checks(planner, &context, path, overridden),
+        upgrade_clients::v2_data(planner, &context, path, overridden),
         planner.inventory.backup_storage_problem(),
     );
-    let mut plan = compose(kind, &scene, &nodes, (from, &releases), &v2, &params)?;
+    let mut plan = build_plan(kind, &context, &nodes, (from, &releases), &v2, &params)?;
     plan.checks.extend(patroni);
     plan.checks.extend(storage.map(|problem| {
         let advice = "The first step takes a snapshot. Fix the storage on the Backups page";
@@ -62,46 +62,47 @@ pub(super) async fn plan(planner: &Planner, kind: OperationKind, mut params: Upg
 
 /// The running version that is furthest from the target. Versions are mixed after an operation that was finished manually.
 fn starting_version(kind: OperationKind, nodes: &[Node], target: Version) -> Result<Version, String> {
-    let up = kind == OperationKind::UpgradeCluster;
-    if let Some(node) = nodes.iter().find(|node| if up { node.running > target } else { node.running < target }) {
-        let (choice, other) = if up { ("a later", "downgrade") } else { ("an earlier", "upgrade") };
-        let name = node.seat.name();
+    let is_upgrade = kind == OperationKind::UpgradeCluster;
+    if let Some(node) = nodes.iter().find(|node| if is_upgrade { node.running > target } else { node.running < target })
+    {
+        let (choice, other) = if is_upgrade { ("a later", "downgrade") } else { ("an earlier", "upgrade") };
+        let name = node.member.name();
         return Err(format!("{name} runs etcd {}. Choose {choice} version, or {other} the cluster", node.running));
     }
     let running = nodes.iter().map(|node| node.running).filter(|running| *running != target);
-    let from = if up { running.min() } else { running.max() };
+    let from = if is_upgrade { running.min() } else { running.max() };
     let from = from.ok_or_else(|| format!("All members already run etcd {target}"))?;
-    upgrade::stops(from, target).map(|_| from)
+    upgrade::intermediate_releases(from, target).map(|_| from)
 }
 
-fn empty_plan(kind: OperationKind, scene: &PlanningContext, params: &UpgradeParams) -> Result<Plan, PlanError> {
+fn empty_plan(kind: OperationKind, context: &PlanningContext, params: &UpgradeParams) -> Result<Plan, PlanError> {
     let verb = if kind == OperationKind::UpgradeCluster { "upgrade" } else { "downgrade" };
     let mut plan =
-        super::done(kind, scene, format!("{}: {verb} to etcd {}", scene.record.name, params.version), params)?;
+        super::base_plan(kind, context, format!("{}: {verb} to etcd {}", context.record.name, params.version), params)?;
     // That check tells the user to upgrade.
     plan.checks.retain(|check| check.name != "version");
     Ok(plan)
 }
 
-fn compose(
+fn build_plan(
     kind: OperationKind,
-    scene: &PlanningContext,
+    context: &PlanningContext,
     nodes: &[Node],
     (from, releases): (Version, &Releases),
     v2: &V2Data,
     params: &UpgradeParams,
 ) -> Result<Plan, PlanError> {
-    let mut plan = empty_plan(kind, scene, params)?;
+    let mut plan = empty_plan(kind, context, params)?;
     let path: Vec<String> = [from].iter().chain(&releases.path).map(Version::to_string).collect();
     plan.checks.push(Check::new("path", "", Verdict::Pass, path.join(" → "), ""));
-    let marks: Vec<&str> = params.version.marks().iter().map(|mark| mark.text).collect();
+    let marks: Vec<&str> = params.version.known_issues().iter().map(|mark| mark.text).collect();
     if !marks.is_empty() {
         let (subject, advice) = (format!("etcd {}", params.version), "Prefer the newest release of a supported line");
         plan.checks.push(Check::new("known_issues", subject, Verdict::Warn, marks.join(". "), advice));
     }
     plan.checks.extend(releases.checks.iter().chain(&v2.checks).cloned());
     plan.warnings.extend(releases.warnings.iter().cloned());
-    if from < Version::OLDEST_MANAGED && scene.record.access.is_some() {
+    if from < Version::OLDEST_MANAGED && context.record.access.is_some() {
         plan.warnings.push(
             "If authentication is enabled, do not add users or change passwords during the upgrade: etcd 3.5 writes \
              these changes in a format that 3.4 cannot read."
@@ -109,13 +110,13 @@ fn compose(
         );
     }
     for node in nodes {
-        plan.checks.push(membership::restart_ruling(scene, node.seat));
+        plan.checks.push(membership::restart_check(context, node.member));
         plan.checks.extend(node.checks(releases.path.len()));
-        plan.hosts.extend(node.seat.host.as_ref().map(|host| host.id.clone()));
+        plan.hosts.extend(node.member.host.as_ref().map(|host| host.id.clone()));
     }
     plan.notes.push("A member that fails on a release gets its previous binaries and settings back.".into());
-    steps::add(&mut plan, scene, nodes, releases, v2, &params.token);
-    plan.confirm = membership::restart_is_an_outage(scene, 0).then(|| scene.record.name.clone());
+    steps::add_steps(&mut plan, context, nodes, releases, v2, &params.token);
+    plan.confirm = membership::restart_is_an_outage(context, 0).then(|| context.record.name.clone());
     plan.expected_seconds = u32::try_from(releases.path.len() * (8 + 3 * nodes.len())).unwrap_or(u32::MAX);
     Ok(plan)
 }

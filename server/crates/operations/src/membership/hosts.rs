@@ -9,7 +9,7 @@ use quorate_domain::{
 };
 
 /// Whether `url` is reached from its own host alone.
-pub(crate) fn only_local(url: &str) -> bool {
+pub(crate) fn is_loopback_url(url: &str) -> bool {
     split_url(url).is_ok_and(|(host, _)| is_loopback(&host))
 }
 
@@ -24,7 +24,9 @@ pub(crate) fn addresses_of(urls: &[String]) -> Vec<String> {
 /// Whether `host` is registered under one of `addresses`, or last reported it as its own address or host name.
 pub(crate) fn has_address(host: &HostSummary, addresses: &[String]) -> bool {
     let reported = host.facts.iter().flat_map(|facts| facts.addresses.iter().chain([&facts.hostname]));
-    reported.chain([&host.address]).any(|own| addresses.iter().any(|address| address.eq_ignore_ascii_case(own)))
+    reported
+        .chain([&host.address])
+        .any(|host_address| addresses.iter().any(|address| address.eq_ignore_ascii_case(host_address)))
 }
 
 /// The host that has the address of one of `urls`. Sites can reuse host names, so among several the registered address decides.
@@ -37,9 +39,10 @@ pub(crate) fn host_of<'h>(hosts: &'h [HostSummary], urls: &[String]) -> Option<&
 
 /// Lets a host go that the console has down for a member which the cluster does not list any more: somebody removed it with etcdctl, or a
 /// removal was handed over halfway. Else that host could never join again. What lies on it is looked at like anybody's.
-pub(super) fn let_go(scene: &PlanningContext, host: &mut HostSummary) {
-    let carries = scene.seats.iter().any(|seat| seat.host.as_ref().is_some_and(|of| of.id == host.id));
-    if scene.seen.is_ok() && !carries && host.cluster.as_ref() == Some(&scene.record.id) {
+pub(super) fn release_if_removed(context: &PlanningContext, host: &mut HostSummary) {
+    let has_member =
+        context.members.iter().any(|member| member.host.as_ref().is_some_and(|member_host| member_host.id == host.id));
+    if context.observation.is_ok() && !has_member && host.cluster.as_ref() == Some(&context.record.id) {
         host.cluster = None;
     }
 }
@@ -51,19 +54,19 @@ mod tests {
     use quorate_domain::ClusterId;
 
     #[test]
-    fn a_host_whose_member_somebody_else_removed_may_join_again() {
-        let mut scene = sample::scene(3, &[]);
-        let (own, host) = (scene.record.id.clone(), scene.seats[2].host.clone().expect("a host"));
-        let free = |scene: &PlanningContext, of: &ClusterId| {
-            let mut host = HostSummary { cluster: Some(of.clone()), ..host.clone() };
-            let_go(scene, &mut host);
+    fn host_of_an_externally_removed_member_can_join_again() {
+        let mut context = sample::context(3, &[]);
+        let (cluster_id, host) = (context.record.id.clone(), context.members[2].host.clone().expect("a host"));
+        let is_free = |context: &PlanningContext, cluster: &ClusterId| {
+            let mut host = HostSummary { cluster: Some(cluster.clone()), ..host.clone() };
+            release_if_removed(context, &mut host);
             host.cluster.is_none()
         };
-        assert!(!free(&scene, &own), "it carries a member");
-        scene.seats.pop();
-        assert!(free(&scene, &own));
-        assert!(!free(&scene, &ClusterId::from_random([8; 10])), "another cluster's");
-        scene.seen = Err("no quorum".into());
-        assert!(!free(&scene, &own), "nobody says who is in the cluster");
+        assert!(!is_free(&context, &cluster_id), "it carries a member");
+        context.members.pop();
+        assert!(is_free(&context, &cluster_id));
+        assert!(!is_free(&context, &ClusterId::from_random([8; 10])), "another cluster's");
+        context.observation = Err("no quorum".into());
+        assert!(!is_free(&context, &cluster_id), "nobody says who is in the cluster");
     }
 }

@@ -3,21 +3,21 @@
 
 mod copy;
 mod identity;
-mod look;
+mod inspect;
 mod template;
 #[cfg(test)]
 pub(crate) mod tests;
 mod tls;
 
-pub(crate) use look::look;
+pub(crate) use inspect::inspect_hosts;
 
-use super::{PlanningContext, Seat, initial_cluster};
+use super::{ClusterMember, PlanningContext, initial_cluster};
 use crate::{
     config::MemberConfig,
     effect::{ClusterTarget, ClusterUpdate, MemberCall, MemberRef, MemberTarget, Run},
     plan::{Lane, Step},
-    provision::{Blueprint, Provision, Resolved, Site, Survey},
-    steps::{Part, service},
+    provision::{Blueprint, Provision, ProvisionHost, ResolvedRelease, Survey},
+    steps::{ReversibleActions, service},
 };
 use copy::{NewFile, UnitSource};
 use identity::Translation;
@@ -42,18 +42,18 @@ pub(crate) struct JoinRequest<'a> {
     /// The name of the rollback directory on hosts.
     pub token: &'a str,
     /// The members that are removed first. Their hosts are free afterwards.
-    pub leaving: &'a [&'a Seat],
+    pub leaving: &'a [&'a ClusterMember],
 }
 
 /// The new members and their hosts.
-pub(crate) struct Joining {
+pub(crate) struct JoinPlan {
     params: InstallParams,
     hosts: Vec<HostSummary>,
     survey: Survey,
-    release: Resolved,
-    without: Vec<MemberId>,
+    release: ResolvedRelease,
+    leaving_ids: Vec<MemberId>,
     /// In the order of `hosts`; empty if there is no member to copy.
-    new: Vec<Newcomer>,
+    new_members: Vec<NewMember>,
     /// All verdicts.
     pub checks: Vec<Check>,
     /// Risks of the source of the binaries.
@@ -61,7 +61,7 @@ pub(crate) struct Joining {
 }
 
 /// One new member.
-struct Newcomer {
+struct NewMember {
     record: ClusterMemberRecord,
     translation: Translation,
     /// The configuration for its first start.
@@ -74,27 +74,27 @@ struct Newcomer {
     certificates: Certificates,
 }
 
-impl Joining {
-    fn new(scene: &PlanningContext, request: &JoinRequest<'_>, hosts: Vec<HostSummary>) -> Self {
-        let (client_port, peer_port) = scene.ports();
+impl JoinPlan {
+    fn new(context: &PlanningContext, request: &JoinRequest<'_>, hosts: Vec<HostSummary>) -> Self {
+        let (client_port, peer_port) = context.ports();
         // The hosts are inspected and provisioned as for an install with the cluster's properties.
         let params = InstallParams {
-            version: scene.version(),
+            version: context.version(),
             source: request.source.clone().unwrap_or_default(),
             download_url: request.download_url.trim_end_matches('/').to_owned(),
             client_port,
             peer_port,
             token: request.token.to_owned(),
-            reach: scene.record.reach,
-            ..InstallParams::new(scene.record.name.clone(), request.members.clone())
+            reach: context.record.reach,
+            ..InstallParams::new(context.record.name.clone(), request.members.clone())
         };
         Self {
             params,
             hosts,
             survey: Survey::default(),
-            release: Resolved::default(),
-            without: request.leaving.iter().map(|seat| seat.listed.id).collect(),
-            new: Vec::new(),
+            release: ResolvedRelease::default(),
+            leaving_ids: request.leaving.iter().map(|member| member.listed.id).collect(),
+            new_members: Vec::new(),
             checks: Vec::new(),
             warnings: Vec::new(),
         }
@@ -103,7 +103,7 @@ impl Joining {
     /// Derives each new member from the template. `installed` is the existing etcd installation of each host.
     fn derive(
         &mut self,
-        scene: &PlanningContext,
+        context: &PlanningContext,
         template: &Template,
         translations: Vec<Translation>,
         installed: &[EtcdFacts],
@@ -111,14 +111,15 @@ impl Joining {
         let peer =
             |translation: &Translation| (translation.to.name.clone(), translation.advertised(&template.peer_url));
         let peers: Vec<(String, String)> = translations.iter().map(peer).collect();
-        let everyone = initial_cluster(scene, &self.without, &peers);
+        let final_initial_cluster = initial_cluster(context, &self.leaving_ids, &peers);
         let mut blueprints = Vec::new();
         for (i, (translation, installed)) in translations.into_iter().zip(installed).enumerate() {
             // etcd refuses a first start unless initial-cluster lists exactly the current members.
-            let config = template.config_for(&translation, &initial_cluster(scene, &self.without, &peers[..=i]))?;
+            let config =
+                template.config_for(&translation, &initial_cluster(context, &self.leaving_ids, &peers[..=i]))?;
             let unit = template.unit_source(installed, self.params.source == BinarySource::Package);
             let files = template.files_for(&config, unit);
-            let final_files = template.files_for(&template.config_for(&translation, &everyone)?, unit);
+            let final_files = template.files_for(&template.config_for(&translation, &final_initial_cluster)?, unit);
             let blueprint = template.blueprint(&translation, &files, &template.required_files());
             let (name, peer_url) = peers[i].clone();
             let client_url = client_url(&template.client_urls_for(&translation), std::slice::from_ref(&peer_url), None);
@@ -131,7 +132,7 @@ impl Joining {
                 layout: template.layout(),
             };
             let certificates = Certificates::default();
-            self.new.push(Newcomer { record, translation, config, unit, files, final_files, certificates });
+            self.new_members.push(NewMember { record, translation, config, unit, files, final_files, certificates });
             blueprints.push(blueprint);
         }
         Ok(blueprints)
@@ -142,101 +143,105 @@ impl Joining {
         &self.hosts
     }
 
-    fn first(&self, count: usize) -> impl Iterator<Item = &ClusterMemberRecord> {
-        self.new.iter().take(count).map(|new| &new.record)
+    fn first_records(&self, count: usize) -> impl Iterator<Item = &ClusterMemberRecord> {
+        self.new_members.iter().take(count).map(|new| &new.record)
     }
 
     /// The remaining members and the first `new` of the new members.
-    pub fn target(&self, scene: &PlanningContext, new: usize) -> ClusterTarget {
-        let mut target = scene.target_without(&self.without);
-        target.members.extend(self.first(new).map(MemberTarget::from));
+    pub fn target(&self, context: &PlanningContext, joined: usize) -> ClusterTarget {
+        let mut target = context.target_without(&self.leaving_ids);
+        target.members.extend(self.first_records(joined).map(MemberTarget::from));
         target
     }
 
     /// The client URLs of the new members.
     pub fn client_urls(&self) -> Vec<String> {
-        self.new.iter().map(|new| new.record.client_url.clone()).collect()
+        self.new_members.iter().map(|new| new.record.client_url.clone()).collect()
     }
 
     /// `initial-cluster` with the first `new` of the new members.
-    pub fn initial_cluster(&self, scene: &PlanningContext, new: usize) -> String {
-        let new: Vec<(String, String)> = self.first(new).map(|m| (m.name.clone(), m.peer_url.clone())).collect();
-        initial_cluster(scene, &self.without, &new)
+    pub fn initial_cluster(&self, context: &PlanningContext, joined: usize) -> String {
+        let joined: Vec<(String, String)> =
+            self.first_records(joined).map(|m| (m.name.clone(), m.peer_url.clone())).collect();
+        initial_cluster(context, &self.leaving_ids, &joined)
     }
 
     /// The inventory after the first `new` members have joined.
-    fn records(&self, scene: &PlanningContext, new: usize) -> Vec<ClusterMemberRecord> {
-        let mut records = scene.records_without(&self.without);
-        records.extend(self.first(new).cloned());
+    fn records(&self, context: &PlanningContext, joined: usize) -> Vec<ClusterMemberRecord> {
+        let mut records = context.records_without(&self.leaving_ids);
+        records.extend(self.first_records(joined).cloned());
         records
     }
 
     /// Everything from bare hosts to members; those that stay learners are not promoted.
-    pub fn steps(&self, scene: &PlanningContext, leave_as_learner: bool) -> Vec<Step> {
+    pub fn steps(&self, context: &PlanningContext, leave_as_learner: bool) -> Vec<Step> {
         let provision = Provision::new(&self.params, &self.hosts, &self.survey, &self.release);
-        let mut steps = provision.until_configuration();
+        let mut steps = provision.preparation_steps();
         let title = "Write the configuration and the systemd unit";
-        steps.push(provision.step("write_files", title, |site| self.write_files(&provision, site)));
-        for site in &provision.sites {
-            let i = site.index;
-            let ClusterMemberRecord { name, client_url, peer_url, .. } = self.new[i].record.clone();
-            let who = MemberRef { name: name.clone(), id: None, peer_url, client_url };
-            let remove = || Some(MemberCall::Remove(who.clone()));
-            let (before, with) = (self.target(scene, i), self.target(scene, i + 1));
+        steps.push(provision.step("write_files", title, |member_host| self.write_files(&provision, member_host)));
+        for member_host in &provision.hosts {
+            let i = member_host.index;
+            let ClusterMemberRecord { name, client_url, peer_url, .. } = self.new_members[i].record.clone();
+            let member_ref = MemberRef { name: name.clone(), id: None, peer_url, client_url };
+            let remove = || Some(MemberCall::Remove(member_ref.clone()));
+            let (before, after) = (self.target(context, i), self.target(context, i + 1));
             let title = format!("Add {name} as a learner");
-            let add = MemberCall::AddLearner(who.clone());
+            let add = MemberCall::AddLearner(member_ref.clone());
             let mut add = super::call_step(&format!("add_{name}"), &title, &before, add, remove());
             let lane = add.lanes.remove(0);
-            add.lanes.push(self.noting(scene, i, lane));
+            add.lanes.push(self.with_inventory_update(context, i, lane));
             steps.push(add);
             // systemd calls a member active only once it has all of the log, which is the next step's to wait for: it has an hour.
-            let start = vec![provision.start_first(site)];
-            steps.push(Step::of(format!("start_{name}"), format!("Start etcd on {}", site.host.name), start));
-            steps.push(super::catch_up_step(&with, &who));
+            let start = vec![provision.start_until_wal_exists(member_host)];
+            steps.push(Step::new(format!("start_{name}"), format!("Start etcd on {}", member_host.host.name), start));
+            steps.push(super::catch_up_step(&after, &member_ref));
             if !leave_as_learner {
-                let promote = MemberCall::Promote(who.clone());
+                let promote = MemberCall::Promote(member_ref.clone());
                 let title = format!("Promote {name} to a voting member");
-                steps.push(super::call_step(&format!("promote_{name}"), &title, &with, promote, remove()));
+                steps.push(super::call_step(&format!("promote_{name}"), &title, &after, promote, remove()));
             }
         }
-        steps.extend(self.later_ones(&provision));
+        steps.extend(self.update_initial_cluster_step(&provision));
         steps.extend(provision.remove_archives());
         steps
     }
 
-    fn write_files(&self, provision: &Provision<'_>, site: &Site<'_>) -> Lane {
-        let new = &self.new[site.index];
+    fn write_files(&self, provision: &Provision<'_>, member_host: &ProvisionHost<'_>) -> Lane {
+        let new = &self.new_members[member_host.index];
         let paths = new.files.iter().map(|file| &file.path).chain(&new.certificates.paths);
-        let mut part = paths.map(|path| provision.preserve(site, path)).fold(Part::default(), Part::then);
-        part.actions.extend(new.certificates.actions.iter().cloned());
-        part.actions.extend(new.files.iter().map(|file| file.put(None)));
+        let mut actions = paths
+            .map(|path| provision.preserve(member_host, path))
+            .fold(ReversibleActions::default(), ReversibleActions::then);
+        actions.actions.extend(new.certificates.actions.iter().cloned());
+        actions.actions.extend(new.files.iter().map(|file| file.put(None)));
         if new.unit == UnitSource::Package {
             // The package was installed with its unit masked, so that it could not start a cluster of its own.
-            part.actions.push(Run::new(["systemctl", "unmask", "--no-reload", &new.config.unit]).into());
+            actions.actions.push(Run::new(["systemctl", "unmask", "--no-reload", &new.config.unit]).into());
         }
-        provision.write_files(site, service::reload_around(part))
+        provision.write_files(member_host, service::with_daemon_reload(actions))
     }
 
     /// Adds the members that joined later to each new member's `initial-cluster`.
-    fn later_ones(&self, provision: &Provision<'_>) -> Option<Step> {
-        let lane = |site: &Site<'_>| {
-            let new = &self.new[site.index];
-            let changed = new.files.iter().zip(&new.final_files).filter(|(first, last)| first != last);
-            let mut actions: Vec<_> = changed.map(|(first, last)| last.put(Some(&first.text))).collect();
+    fn update_initial_cluster_step(&self, provision: &Provision<'_>) -> Option<Step> {
+        let lane = |member_host: &ProvisionHost<'_>| {
+            let new = &self.new_members[member_host.index];
+            let changed = new.files.iter().zip(&new.final_files).filter(|(initial, updated)| initial != updated);
+            let mut actions: Vec<_> = changed.map(|(initial, updated)| updated.put(Some(&initial.text))).collect();
             actions.push(Run::new(["systemctl", "daemon-reload"]).into());
             // The rollback of `write_files` also undoes this.
-            site.lane(Part { actions, undo: Vec::new() })
+            member_host.lane(ReversibleActions { actions, undo: Vec::new() })
         };
-        let lanes: Vec<Lane> = provision.sites.iter().take(self.new.len().saturating_sub(1)).map(lane).collect();
-        (!lanes.is_empty()).then(|| Step::of("later_members", "Update initial-cluster on the new members", lanes))
+        let lanes: Vec<Lane> =
+            provision.hosts.iter().take(self.new_members.len().saturating_sub(1)).map(lane).collect();
+        (!lanes.is_empty()).then(|| Step::new("later_members", "Update initial-cluster on the new members", lanes))
     }
 
     /// Before a member is added the console expects it, so that the screen knows its host from the first moment; after it
     /// was taken out again it does not.
-    fn noting(&self, scene: &PlanningContext, i: usize, lane: Lane) -> Lane {
-        let note = |new| ClusterUpdate::members(self.records(scene, new));
-        let noted = Part { actions: vec![note(i + 1)], undo: vec![note(i)] };
-        let part = noted.then(Part { actions: lane.actions, undo: lane.undo });
-        Lane { actions: part.actions, undo: part.undo, ..lane }
+    fn with_inventory_update(&self, context: &PlanningContext, i: usize, lane: Lane) -> Lane {
+        let update = |joined| ClusterUpdate::members(self.records(context, joined));
+        let recorded = ReversibleActions { actions: vec![update(i + 1)], undo: vec![update(i)] };
+        let combined = recorded.then(ReversibleActions { actions: lane.actions, undo: lane.undo });
+        Lane { actions: combined.actions, undo: combined.undo, ..lane }
     }
 }

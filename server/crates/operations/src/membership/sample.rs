@@ -1,76 +1,76 @@
 //! Clusters as plans of tests find them.
 
-use super::{PlanningContext, Seat};
+use super::{ClusterMember, PlanningContext};
 use crate::{
     config::MemberConfig,
     effect::{ClusterTarget, MemberTarget},
     kinds::install_cluster::tests::host,
-    observe::Observed,
+    observe::Observation,
 };
 use quorate_domain::{
     ClusterId, MemberId,
     cluster::{ClusterMemberRecord, ClusterRecord, Layout, MemberRole, MemberStatus},
-    quorum::{Roster, Standing},
-    wide::Wide,
+    json_u64::JsonU64,
+    quorum::{MemberState, Roster},
 };
 use quorate_etcd::{ListedMember, MemberList, StatusReply};
 use std::collections::BTreeMap;
 
 /// `lab1` … `labN`, all voters, of which `down` neither answer nor have a host that does; the first that is up leads.
-pub(crate) fn scene(size: u8, down: &[u8]) -> PlanningContext {
-    let seats: Vec<Seat> = (1..=size).map(|n| seat(n, !down.contains(&n))).collect();
-    let leader = seats.iter().find(|seat| seat.standing.healthy).map(|seat| seat.listed.id);
-    let standing = seats.iter().map(|seat| seat.standing.clone()).collect();
-    let roster = Roster { members: standing, leader, adds_need_all: true };
-    let list = MemberList { cluster_id: 7, members: seats.iter().map(|seat| seat.listed.clone()).collect() };
-    let seen = Observed {
+pub(crate) fn context(size: u8, down: &[u8]) -> PlanningContext {
+    let members: Vec<ClusterMember> = (1..=size).map(|n| member(n, !down.contains(&n))).collect();
+    let leader = members.iter().find(|member| member.state.healthy).map(|member| member.listed.id);
+    let states = members.iter().map(|member| member.state.clone()).collect();
+    let roster = Roster { members: states, leader, add_requires_all_voters: true };
+    let list = MemberList { cluster_id: 7, members: members.iter().map(|member| member.listed.clone()).collect() };
+    let observation = Observation {
         list,
-        answers: BTreeMap::new(),
+        statuses: BTreeMap::new(),
         roster: roster.clone(),
-        silent: BTreeMap::new(),
-        places: BTreeMap::new(),
+        errors: BTreeMap::new(),
+        targets: BTreeMap::new(),
     };
     let record = ClusterRecord {
         id: ClusterId::from_random([9; 10]),
         name: "demo".into(),
         token: "demo-1".into(),
         quota: (2 << 30).into(),
-        members: seats.iter().filter_map(|seat| seat.record.clone()).collect(),
+        members: members.iter().filter_map(|member| member.record.clone()).collect(),
         ..quorate_domain::fixtures::cluster_record()
     };
-    PlanningContext { record, seats, roster, seen: Ok(seen), gone: Vec::new() }
+    PlanningContext { record, members, roster, observation: Ok(observation), removed_externally: Vec::new() }
 }
 
 /// The same with all up, of which the last is a learner; all say that they run this version.
-pub(crate) fn learner(size: u8, version: &str) -> PlanningContext {
-    let mut scene = scene(size, &[]);
-    if let Some(seat) = scene.seats.last_mut() {
-        (seat.listed.is_learner, seat.standing.role) = (true, MemberRole::Learner);
+pub(crate) fn with_learner(size: u8, version: &str) -> PlanningContext {
+    let mut context = context(size, &[]);
+    if let Some(member) = context.members.last_mut() {
+        (member.listed.is_learner, member.state.role) = (true, MemberRole::Learner);
     }
-    scene.roster.members = scene.seats.iter().map(|seat| seat.standing.clone()).collect();
-    if let Ok(seen) = &mut scene.seen {
-        seen.list.members = scene.seats.iter().map(|seat| seat.listed.clone()).collect();
-        seen.roster = scene.roster.clone();
-        let answer = |m: &ListedMember| (m.id, status(m, scene.roster.leader, version));
-        seen.answers = seen.list.members.iter().map(answer).collect();
+    context.roster.members = context.members.iter().map(|member| member.state.clone()).collect();
+    if let Ok(observation) = &mut context.observation {
+        observation.list.members = context.members.iter().map(|member| member.listed.clone()).collect();
+        observation.roster = context.roster.clone();
+        let status_entry = |m: &ListedMember| (m.id, status(m, context.roster.leader, version));
+        observation.statuses = observation.list.members.iter().map(status_entry).collect();
     }
-    scene
+    context
 }
 
 fn status(member: &ListedMember, leader: Option<MemberId>, version: &str) -> StatusReply {
     let status = MemberStatus {
         version: version.into(),
         leader,
-        raft_term: Wide(1),
+        raft_term: JsonU64(1),
         ..quorate_domain::fixtures::member_status()
     };
     StatusReply { member_id: member.id, cluster_id: 7, is_learner: member.is_learner, status, quota: None }
 }
 
-fn seat(n: u8, up: bool) -> Seat {
+fn member(n: u8, up: bool) -> ClusterMember {
     let (name, url) = (format!("lab{n}"), |port: u16| format!("http://10.77.0.1{n}:{port}"));
     let conf = "name: 'x'\ninitial-cluster-state: 'existing'\ninitial-cluster: 'lab1=http://10.77.0.11:2380'\n";
-    Seat {
+    ClusterMember {
         listed: ListedMember {
             id: MemberId(n.into()),
             name: name.clone(),
@@ -78,7 +78,7 @@ fn seat(n: u8, up: bool) -> Seat {
             client_urls: vec![url(2379)],
             is_learner: false,
         },
-        standing: Standing { id: MemberId(n.into()), name: name.clone(), role: MemberRole::Voter, healthy: up },
+        state: MemberState { id: MemberId(n.into()), name: name.clone(), role: MemberRole::Voter, healthy: up },
         record: Some(ClusterMemberRecord {
             name,
             host: Some(host(n).id),
@@ -88,16 +88,16 @@ fn seat(n: u8, up: bool) -> Seat {
             layout: Layout::default(),
         }),
         host: Some(host(n)),
-        reached: if up { Ok(()) } else { Err("no route to the host".into()) },
+        host_access: if up { Ok(()) } else { Err("no route to the host".into()) },
         connection: None,
-        config: if up { Ok(MemberConfig::of_yaml(conf)) } else { Err("no route to the host".into()) },
+        config: if up { Ok(MemberConfig::from_yaml(conf)) } else { Err("no route to the host".into()) },
     }
 }
 
 /// Appends lines to a member's YAML file.
-pub(crate) fn append(seat: &mut Seat, lines: &str) {
-    let text = &seat.config.as_ref().expect("a configuration").main_file().text;
-    seat.config = Ok(MemberConfig::of_yaml(&format!("{text}{lines}")));
+pub(crate) fn append(member: &mut ClusterMember, lines: &str) {
+    let text = &member.config.as_ref().expect("a configuration").main_file().text;
+    member.config = Ok(MemberConfig::from_yaml(&format!("{text}{lines}")));
 }
 
 /// Names of the members of a target.

@@ -6,7 +6,7 @@ use crate::{
     effect::Effect,
     steps::{HOST_DIR, LEGACY_HOST_DIR},
 };
-use quorate_domain::plan::{EffectView, PlanStep, Question, Verdict};
+use quorate_domain::plan::{Confirmation, EffectView, PlanStep, Verdict};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -16,7 +16,8 @@ impl Plan {
         let mut steps = self.steps.clone();
         for step in &mut steps {
             step.title.clear();
-            step.waits = step.waits.take().map(|_| Question { label: String::new(), sentence: String::new() });
+            step.confirmation =
+                step.confirmation.take().map(|_| Confirmation { label: String::new(), prompt: String::new() });
             guard_messages(step).for_each(String::clear);
         }
         self.digest_with(&json!(steps))
@@ -32,15 +33,16 @@ impl Plan {
         let mut steps = self.steps.clone();
         for (step, reviewed) in steps.iter_mut().zip(reviewed) {
             step.title.clone_from(&reviewed.title);
-            step.waits = step.waits.take().map(|question| reviewed.waits.clone().unwrap_or(question));
+            step.confirmation =
+                step.confirmation.take().map(|confirmation| reviewed.confirmation.clone().unwrap_or(confirmation));
             let stored = reviewed.effects.iter().chain(&reviewed.undo).filter_map(|effect| match effect {
-                EffectView::Record { what } => Some(what.split_once("; otherwise: ")?.1),
+                EffectView::Record { description: what } => Some(what.split_once("; otherwise: ")?.1),
                 _ => None,
             });
             guard_messages(step).zip(stored).for_each(|(message, stored)| stored.clone_into(message));
         }
         let mut steps = json!(steps);
-        spell_as_0_1_0(&mut steps);
+        convert_to_0_1_0(&mut steps);
         self.digest_with(&steps)
     }
 
@@ -74,16 +76,16 @@ fn guard_messages(step: &mut Step) -> impl Iterator<Item = &mut String> {
 }
 
 /// Writes `{"update_cluster": {"token": …}}` as `{"record_token": {"token": …}}`, and paths on hosts with the old directory.
-fn spell_as_0_1_0(value: &mut Value) {
+fn convert_to_0_1_0(value: &mut Value) {
     match value {
         Value::String(text) => *text = text.replace(HOST_DIR, LEGACY_HOST_DIR),
-        Value::Array(items) => items.iter_mut().for_each(spell_as_0_1_0),
+        Value::Array(items) => items.iter_mut().for_each(convert_to_0_1_0),
         Value::Object(fields) => match fields.remove("update_cluster") {
             Some(update) => {
                 let property = update.as_object().and_then(|update| update.keys().next().cloned());
                 fields.insert(format!("record_{}", property.unwrap_or_default()), update);
             }
-            None => fields.values_mut().for_each(spell_as_0_1_0),
+            None => fields.values_mut().for_each(convert_to_0_1_0),
         },
         _ => {}
     }
@@ -92,12 +94,12 @@ fn spell_as_0_1_0(value: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{effect::Run, kinds::rescue_cluster::tests::sample_plan, render};
+    use crate::{effect::Run, kinds::quorum_recovery::tests::sample_plan, render};
 
     fn reworded(mut plan: Plan) -> Plan {
         for step in &mut plan.steps {
             step.title.push('!');
-            step.waits.iter_mut().for_each(|question| question.sentence.push('!'));
+            step.confirmation.iter_mut().for_each(|confirmation| confirmation.prompt.push('!'));
             guard_messages(step).for_each(|message| message.push('!'));
         }
         plan
@@ -109,13 +111,13 @@ mod tests {
     }
 
     #[test]
-    fn a_review_by_release_0_1_0_matches_after_rewording_but_not_after_another_effect() {
+    fn review_from_0_1_0_matches_rewording_but_not_new_effects() {
         let released = sample_plan();
         let steps = json!(released.steps).to_string().replace("/var/lib/quorate-host", "/var/lib/quorate");
         let steps = steps.replace(r#""update_cluster":{"members""#, r#""record_members":{"members""#);
         let steps = steps.replace(r#""update_cluster":{"token""#, r#""record_token":{"token""#);
         let digest = released.digest_with(&serde_json::from_str(&steps).expect("JSON"));
-        let review = render::view(&released).steps;
+        let review = render::plan_view(&released).steps;
         let mut plan = reworded(released);
         assert!(plan.matches_review(&digest, &review));
         plan.steps[0].lanes[0].actions.push(Run::new(["true"]).into());

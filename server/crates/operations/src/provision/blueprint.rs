@@ -28,11 +28,15 @@ pub(crate) struct Directory {
 impl Blueprint {
     /// The console's own layout.
     pub fn standard(data_dir: &str) -> Self {
-        let own = |path: &str, mode| Directory { path: path.into(), ownership: accounts::own(mode), shared: false };
+        let etcd_directory = |path: &str, mode| Directory {
+            path: path.into(),
+            ownership: accounts::etcd_ownership(mode),
+            shared: false,
+        };
         Self {
             footprint: Footprint::new(data_dir),
             group: accounts::USER.into(),
-            directories: vec![own("/etc/etcd", 0o755), own(data_dir, 0o700)],
+            directories: vec![etcd_directory("/etc/etcd", 0o755), etcd_directory(data_dir, 0o700)],
             files: Vec::new(),
         }
     }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// What was found out about the release.
 #[derive(Default)]
-pub(crate) struct Resolved {
+pub(crate) struct ResolvedRelease {
     releases: Vec<Release>,
     /// Failed when there is no archive to be had.
     pub checks: Vec<Check>,
@@ -23,7 +23,7 @@ pub(crate) struct Resolved {
     pub warnings: Vec<String>,
 }
 
-impl Resolved {
+impl ResolvedRelease {
     /// One architecture's archive, as if its digest had been found.
     #[cfg(test)]
     pub(crate) fn of_archive(params: &InstallParams, arch: Arch, sha256: &str) -> Self {
@@ -31,21 +31,24 @@ impl Resolved {
     }
 
     /// The release for an architecture; none when it could not be resolved (a failed check says so).
-    pub(crate) fn of(&self, arch: Arch) -> Option<&Release> {
+    pub(crate) fn for_arch(&self, arch: Arch) -> Option<&Release> {
         self.releases.iter().find(|r| r.arch == arch)
     }
 }
 
 /// Finds the digests of all architectures among the hosts.
-pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> Resolved {
+pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> ResolvedRelease {
     if params.source == BinarySource::Package {
-        return Resolved { warnings: about_packages(survey), ..Resolved::default() };
+        return ResolvedRelease { warnings: package_warnings(survey), ..ResolvedRelease::default() };
     }
-    if !params.source.brings_archive() {
-        return Resolved::default();
+    if !params.source.uses_archive() {
+        return ResolvedRelease::default();
     }
-    let reached = survey.hosts.iter().filter_map(|seen| Some((seen.connection.as_deref(), seen.facts.as_ref().ok()?)));
-    let recipients = reached.map(|(host, facts)| Recipient {
+    let reachable = survey
+        .hosts
+        .iter()
+        .filter_map(|surveyed| Some((surveyed.connection.as_deref(), surveyed.facts.as_ref().ok()?)));
+    let recipients = reachable.map(|(host, facts)| Recipient {
         host,
         arch: facts.arch,
         needs_archive: facts.etcd.binary_version != Some(params.version),
@@ -62,8 +65,8 @@ pub(crate) struct Recipient<'a> {
 }
 
 /// Like [`resolve`], for a source that is an archive.
-pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<Recipient<'_>>) -> Resolved {
-    let mut resolved = Resolved::default();
+pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<Recipient<'_>>) -> ResolvedRelease {
+    let mut resolved = ResolvedRelease::default();
     // A shipped digest says nothing about whether the hosts can download the archive, so every host is probed.
     let probes = if params.source == BinarySource::Push { Vec::new() } else { probe_hosts(params, &hosts).await };
     let mut archs: Vec<Arch> = hosts.iter().filter_map(|host| host.arch).collect();
@@ -74,14 +77,15 @@ pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<Recipien
         match digest(params, &probes, arch, &archive).await {
             Ok((sha256, trust)) => {
                 if trust == DigestTrust::Mirror {
-                    resolved.warnings.push(trusts(params));
+                    resolved.warnings.push(mirror_warning(params));
                 }
-                resolved
-                    .checks
-                    .push(offered(Verdict::Pass, format!("{archive}, SHA-256 {}…", &sha256[..12.min(sha256.len())])));
+                resolved.checks.push(release_check(
+                    Verdict::Pass,
+                    format!("{archive}, SHA-256 {}…", &sha256[..12.min(sha256.len())]),
+                ));
                 resolved.releases.push(release(params, arch, &sha256));
             }
-            Err(why) => resolved.checks.push(offered(Verdict::Fail, why)),
+            Err(reason) => resolved.checks.push(release_check(Verdict::Fail, reason)),
         }
     }
     // Without a digest, the failed check above already reports the cause.
@@ -92,26 +96,27 @@ pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<Recipien
     resolved
 }
 
-fn about_packages(survey: &Survey) -> Vec<String> {
-    let mut all = vec![
+fn package_warnings(survey: &Survey) -> Vec<String> {
+    let mut warnings = vec![
         "The packages come from each host's configured repositories. The console does not verify their checksums."
             .into(),
     ];
-    let managers = survey.hosts.iter().filter_map(|seen| Some(seen.facts.as_ref().ok()?.packages.as_ref()?.manager));
+    let managers =
+        survey.hosts.iter().filter_map(|surveyed| Some(surveyed.facts.as_ref().ok()?.packages.as_ref()?.manager));
     if managers.into_iter().any(|manager| manager == PackageManager::Apt) {
-        all.push("Do not purge the package: purging deletes /var/lib/etcd.".into());
+        warnings.push("Do not purge the package: purging deletes /var/lib/etcd.".into());
     }
-    all
+    warnings
 }
 
-fn trusts(params: &InstallParams) -> String {
+fn mirror_warning(params: &InstallParams) -> String {
     format!(
         "The binaries are verified only against SHA256SUMS from {}. Continue only if you trust that server.",
         params.download_url
     )
 }
 
-fn offered(verdict: Verdict, answer: String) -> Check {
+fn release_check(verdict: Verdict, message: String) -> Check {
     let advice = match verdict {
         Verdict::Pass => "",
         _ => {
@@ -119,7 +124,7 @@ fn offered(verdict: Verdict, answer: String) -> Check {
              console, for an upload) must be able to reach it"
         }
     };
-    Check { name: "release".into(), subject: String::new(), verdict, answer, advice: advice.into() }
+    Check { name: "release".into(), subject: String::new(), verdict, message, advice: advice.into() }
 }
 
 /// The archive's digest: shipped for upstream's listed versions, else read by whoever will download.
@@ -138,8 +143,8 @@ async fn digest(
     }
     let probe = probes.iter().find(|probe| probe.sums.is_ok()).or(probes.first());
     let text = probe.ok_or("cannot download SHA256SUMS: no host is reachable")?.sums.as_ref().map_err(String::clone)?;
-    let found = releases::parse_sums(text).into_iter().find(|(name, _)| name == archive);
-    found
+    let entry = releases::parse_sums(text).into_iter().find(|(name, _)| name == archive);
+    entry
         .map(|(_, sha256)| (sha256, DigestTrust::Mirror))
         .ok_or_else(|| format!("SHA256SUMS from {base} does not list {archive}"))
 }

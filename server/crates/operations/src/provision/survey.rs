@@ -1,7 +1,7 @@
 //! What the hosts of an install say about themselves and each other. Invariant: looks only; a host that cannot be
 //! reached becomes a failed check with its reason, never an error of the whole. The network is in `reach`.
 
-use super::{Blueprint, reach};
+use super::{Blueprint, connectivity};
 use crate::{
     context::Planner,
     steps::{current_and_legacy, files::Ownership, undo_dir},
@@ -9,7 +9,7 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     etcd_conf,
-    host::{HostFacts, HostSummary, USUAL_DATA_DIR},
+    host::{DEFAULT_DATA_DIR, HostFacts, HostSummary},
     install::{BinarySource, Footprint, InstallParams},
     plan::{Check, Verdict},
     preflight,
@@ -21,12 +21,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 #[derive(Default)]
 pub(crate) struct Survey {
     /// In the order of the members.
-    pub hosts: Vec<Surveyed>,
+    pub hosts: Vec<SurveyedHost>,
     network: Vec<Check>,
 }
 
 /// One host's answer.
-pub(crate) struct Surveyed {
+pub(crate) struct SurveyedHost {
     /// The connection, when there is one.
     pub connection: Option<Arc<Host>>,
     /// What it said, or why not.
@@ -37,53 +37,58 @@ pub(crate) struct Surveyed {
     pub ownership: BTreeMap<String, Ownership>,
 }
 
-impl Surveyed {
+impl SurveyedHost {
     /// As the host will be once the etcd that it carries is stopped and disabled, and, if so, what lies in the data directory set aside.
-    pub(crate) fn laid_to_rest(&mut self, ports: [u16; 2], data_too: bool) {
+    pub(crate) fn assume_retired(&mut self, ports: [u16; 2], data_moved: bool) {
         if let Ok(facts) = &mut self.facts {
             facts.ports_in_use.retain(|p| !ports.contains(&p.port));
             let etcd = &mut facts.etcd;
             (etcd.running, etcd.unit_enabled) = (false, false);
-            etcd.data_dir_has_member &= !data_too;
+            etcd.data_dir_has_member &= !data_moved;
         }
     }
 }
 
 /// The default address for peers: the one SSH uses if it is an IP address of the host, otherwise the host's first.
-pub(crate) fn own_address(host: &HostSummary, facts: Option<&HostFacts>) -> String {
-    let own = facts.map(|f| f.addresses.as_slice()).unwrap_or_default();
-    own.first().filter(|_| !own.contains(&host.address)).unwrap_or(&host.address).clone()
+pub(crate) fn default_peer_address(host: &HostSummary, facts: Option<&HostFacts>) -> String {
+    let addresses = facts.map(|f| f.addresses.as_slice()).unwrap_or_default();
+    addresses.first().filter(|_| !addresses.contains(&host.address)).unwrap_or(&host.address).clone()
 }
 
 /// Inspects all hosts in parallel, each for its blueprint. Then tests the peer port of each pair, and the client ports.
-pub(crate) async fn look(
+pub(crate) async fn survey_hosts(
     planner: &Planner,
     params: &InstallParams,
     hosts: &[HostSummary],
     blueprints: Vec<Blueprint>,
 ) -> Survey {
-    let looks = hosts.iter().zip(blueprints).map(|(host, blueprint)| look_at(planner, params, host, blueprint));
-    let surveyed = join_all(looks).await;
+    let surveys = hosts.iter().zip(blueprints).map(|(host, blueprint)| survey_host(planner, params, host, blueprint));
+    let surveyed = join_all(surveys).await;
     let members = surveyed.iter().zip(hosts).zip(&params.members);
-    let ends = members.map(|((seen, host), member)| reach::End {
+    let endpoints = members.map(|((surveyed, host), member)| connectivity::PeerEndpoint {
         name: &host.name,
-        connection: seen.connection.as_ref(),
+        connection: surveyed.connection.as_ref(),
         address: match member.address.as_str() {
-            "" => own_address(host, seen.facts.as_ref().ok()),
+            "" => default_peer_address(host, surveyed.facts.as_ref().ok()),
             chosen => chosen.to_owned(),
         },
     });
-    let ends: Vec<reach::End<'_>> = ends.collect();
-    let network = reach::probe(planner, params, &ends).await;
+    let endpoints: Vec<connectivity::PeerEndpoint<'_>> = endpoints.collect();
+    let network = connectivity::probe(planner, params, &endpoints).await;
     Survey { hosts: surveyed, network }
 }
 
-async fn look_at(planner: &Planner, params: &InstallParams, host: &HostSummary, blueprint: Blueprint) -> Surveyed {
-    match try_look_at(planner, params, host, &blueprint).await {
+async fn survey_host(
+    planner: &Planner,
+    params: &InstallParams,
+    host: &HostSummary,
+    blueprint: Blueprint,
+) -> SurveyedHost {
+    match try_survey_host(planner, params, host, &blueprint).await {
         Ok((connection, facts, ownership)) => {
-            Surveyed { connection: Some(connection), facts: Ok(facts), blueprint, ownership }
+            SurveyedHost { connection: Some(connection), facts: Ok(facts), blueprint, ownership }
         }
-        Err(why) => Surveyed { connection: None, facts: Err(why), blueprint, ownership: BTreeMap::new() },
+        Err(reason) => SurveyedHost { connection: None, facts: Err(reason), blueprint, ownership: BTreeMap::new() },
     }
 }
 
@@ -105,22 +110,22 @@ pub(crate) async fn gather(
     // Measured when the host was checked; measuring again could change the verdict between review and start.
     facts.disk = host.facts.as_ref().and_then(|f| f.disk.clone());
     if params.source == BinarySource::Package {
-        facts.packages = packages::look(&connection).await.map_err(|e| e.to_string())?;
+        facts.packages = packages::inspect(&connection).await.map_err(|e| e.to_string())?;
     }
     Ok((connection, facts))
 }
 
-type Answer = (Arc<Host>, HostFacts, BTreeMap<String, Ownership>);
+type HostDetails = (Arc<Host>, HostFacts, BTreeMap<String, Ownership>);
 
-async fn try_look_at(
+async fn try_survey_host(
     planner: &Planner,
     params: &InstallParams,
     host: &HostSummary,
     blueprint: &Blueprint,
-) -> Result<Answer, String> {
+) -> Result<HostDetails, String> {
     let (connection, facts) = gather(planner, params, host, &blueprint.footprint).await?;
     let drop_in_dir = etcd_conf::DROP_IN_PATH.rsplit_once('/').map_or("/", |(dir, _)| dir);
-    let mut paths = vec![drop_in_dir.to_owned(), USUAL_DATA_DIR.to_owned()];
+    let mut paths = vec![drop_in_dir.to_owned(), DEFAULT_DATA_DIR.to_owned()];
     paths.extend(blueprint.directories.iter().map(|directory| directory.path.clone()));
     paths.extend(blueprint.files.iter().cloned());
     // A token that is still to be generated cannot be in use.
@@ -158,42 +163,42 @@ fn parse_stat(text: &str) -> BTreeMap<String, Ownership> {
 impl Survey {
     /// A survey in which every host answered with these facts and none was asked about the others.
     #[cfg(test)]
-    pub(crate) fn of(facts: Vec<HostFacts>) -> Self {
-        let seen = |facts| Surveyed {
+    pub(crate) fn from_facts(facts: Vec<HostFacts>) -> Self {
+        let surveyed = |facts| SurveyedHost {
             connection: None,
             facts: Ok(facts),
-            blueprint: Blueprint::standard(USUAL_DATA_DIR),
+            blueprint: Blueprint::standard(DEFAULT_DATA_DIR),
             ownership: BTreeMap::new(),
         };
-        Self { hosts: facts.into_iter().map(seen).collect(), network: Vec::new() }
+        Self { hosts: facts.into_iter().map(surveyed).collect(), network: Vec::new() }
     }
 
     /// All verdicts.
     pub(crate) fn checks(&self, params: &InstallParams, hosts: &[HostSummary]) -> Vec<Check> {
         let mut checks = Vec::new();
-        for ((seen, host), member) in self.hosts.iter().zip(hosts).zip(&params.members) {
-            if current_and_legacy(&undo_dir(&params.token)).iter().any(|dir| seen.ownership.contains_key(dir)) {
+        for ((surveyed, host), member) in self.hosts.iter().zip(hosts).zip(&params.members) {
+            if current_and_legacy(&undo_dir(&params.token)).iter().any(|dir| surveyed.ownership.contains_key(dir)) {
                 checks.push(Check {
                     name: "token_used".into(),
                     subject: host.name.clone(),
                     verdict: Verdict::Fail,
-                    answer: format!("an earlier operation already used token {} on this host", params.token),
+                    message: format!("an earlier operation already used token {} on this host", params.token),
                     advice: "Enter another token, or omit it to generate a new one".into(),
                 });
             }
-            match &seen.facts {
+            match &surveyed.facts {
                 Ok(facts) => checks.extend(preflight::install_checks(
                     host,
                     facts,
                     params,
                     &member.address,
-                    &seen.blueprint.footprint,
+                    &surveyed.blueprint.footprint,
                 )),
-                Err(why) => checks.push(Check {
+                Err(reason) => checks.push(Check {
                     name: "contact".into(),
                     subject: host.name.clone(),
                     verdict: Verdict::Fail,
-                    answer: why.clone(),
+                    message: reason.clone(),
                     advice: "Fix the connection on the host's page, then review the plan again".into(),
                 }),
             }
@@ -208,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stat_lines_become_ownership() {
+    fn parses_ownership_from_stat_output() {
         let parsed =
             parse_stat("/var/lib/etcd|etcd|etcd|700|990|990\n/x|UNKNOWN|root|755|990|0\nstat: cannot stat '/y'\n");
         assert_eq!(parsed.get("/var/lib/etcd"), Some(&Ownership::new("etcd", "etcd", 0o700)));

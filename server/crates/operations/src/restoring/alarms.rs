@@ -4,13 +4,13 @@ use crate::{
     config::MemberConfig,
     effect::{ClusterTarget, Effect},
     plan::{Lane, Step},
-    steps::Part,
+    steps::ReversibleActions,
 };
 use quorate_domain::{
     cluster::{CORRUPT, NOSPACE},
+    json_u64::JsonU64,
     plan::{Check, Verdict},
     snapshots::Snapshot,
-    wide::Wide,
 };
 
 /// etcd's quota when `quota-backend-bytes` is 0 or not set.
@@ -18,7 +18,7 @@ const DEFAULT_QUOTA: u64 = 2 << 30;
 
 /// The data that a cluster is restored from, and the quota that it must fit.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Inherited {
+pub(crate) struct InheritedAlarms {
     /// The alarms that the data records; none if they are unknown.
     pub alarms: Option<Vec<String>>,
     /// The size of the database.
@@ -38,9 +38,9 @@ pub(crate) fn smallest_quota<'a>(configs: impl Iterator<Item = &'a MemberConfig>
     configs.map(quota).min().unwrap_or(DEFAULT_QUOTA)
 }
 
-impl Inherited {
+impl InheritedAlarms {
     /// For a restore of `snapshot`.
-    pub fn of(snapshot: &Snapshot, quota: u64) -> Self {
+    pub fn for_snapshot(snapshot: &Snapshot, quota: u64) -> Self {
         Self { alarms: snapshot.alarms.clone(), bytes: snapshot.bytes.0, quota }
     }
 
@@ -50,15 +50,16 @@ impl Inherited {
 
     /// One warning per alarm, or one passed check.
     pub fn checks(&self) -> Vec<Check> {
-        let check = |verdict, answer: String, advice: &str| Check::new("inherited_alarms", "", verdict, answer, advice);
+        let check =
+            |verdict, message: String, advice: &str| Check::new("inherited_alarms", "", verdict, message, advice);
         let mut checks = Vec::new();
         if self.has(NOSPACE) || self.bytes >= self.quota {
             let cause = if self.has(NOSPACE) { "the data has a NOSPACE alarm" } else { "the data exceeds the quota" };
-            let answer =
+            let message =
                 format!("{cause}; the database is {} MiB, the quota {} MiB", self.bytes >> 20, self.quota >> 20);
             let advice = "The alarm is disarmed before clients connect. If the database is above 90% of the quota, its history is \
                           compacted and it is defragmented first. If the live keys alone exceed the quota, raise quota-backend-bytes";
-            checks.push(check(Verdict::Warn, answer, advice));
+            checks.push(check(Verdict::Warn, message, advice));
         }
         if self.has(CORRUPT) {
             let advice = "The members had different data, and this copy may be the wrong one. The alarm is disarmed because all \
@@ -66,25 +67,29 @@ impl Inherited {
             checks.push(check(Verdict::Warn, "the data has a CORRUPT alarm".into(), advice));
         }
         if checks.is_empty() {
-            let answer = match self.alarms {
+            let message = match self.alarms {
                 Some(_) => "the data has no alarms",
                 None => "not recorded; a NOSPACE alarm is cleared after the restore, and a CORRUPT alarm pauses it",
             };
-            checks.push(check(Verdict::Pass, answer.into(), ""));
+            checks.push(check(Verdict::Pass, message.into(), ""));
         }
         checks
     }
 
     /// Clears the alarms. A CORRUPT alarm is disarmed only if the plan showed it.
     pub fn clear(&self, cluster: &ClusterTarget) -> Effect {
-        Effect::ClearAlarms { cluster: cluster.clone(), quota: Wide(self.quota), corrupt: self.has(CORRUPT) }
+        Effect::ClearAlarms { cluster: cluster.clone(), quota: JsonU64(self.quota), corrupt: self.has(CORRUPT) }
     }
 
     /// Clears the alarms and proves that the cluster accepts writes.
     pub fn step(&self, cluster: &ClusterTarget, token: &str) -> Step {
         let canary = Effect::Canary { cluster: cluster.clone(), key: format!("quorate/canary/{token}") };
-        let part = Part { actions: vec![self.clear(cluster).into(), canary.into()], undo: Vec::new() };
-        Step::of("test_write", "Disarm inherited alarms and test a write", vec![Lane::at(cluster.place(), part)])
+        let actions = ReversibleActions { actions: vec![self.clear(cluster).into(), canary.into()], undo: Vec::new() };
+        Step::new(
+            "test_write",
+            "Disarm inherited alarms and test a write",
+            vec![Lane::new(cluster.location(), actions)],
+        )
     }
 }
 
@@ -93,17 +98,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_smallest_quota_follows_the_rules_of_etcd() {
-        let of = |texts: [&str; 2]| smallest_quota(texts.map(MemberConfig::of_yaml).iter());
-        assert_eq!(of(["name: a\n", "quota-backend-bytes: 0\n"]), 2 << 30);
-        assert_eq!(of(["quota-backend-bytes: -1\n", "quota-backend-bytes: 8589934592\n"]), 8 << 30);
+    fn smallest_quota_follows_etcd_defaults() {
+        let quota_of = |texts: [&str; 2]| smallest_quota(texts.map(MemberConfig::from_yaml).iter());
+        assert_eq!(quota_of(["name: a\n", "quota-backend-bytes: 0\n"]), 2 << 30);
+        assert_eq!(quota_of(["quota-backend-bytes: -1\n", "quota-backend-bytes: 8589934592\n"]), 8 << 30);
     }
 
     #[test]
     fn only_a_reviewed_corrupt_alarm_is_disarmed() {
-        let cluster = ClusterTarget::from(&crate::membership::sample::scene(1, &[]).record);
+        let cluster = ClusterTarget::from(&crate::membership::sample::context(1, &[]).record);
         for (alarms, disarmed) in [(None, false), (Some(vec![]), false), (Some(vec![CORRUPT.to_owned()]), true)] {
-            let inherited = Inherited { alarms, bytes: 1, quota: 2 };
+            let inherited = InheritedAlarms { alarms, bytes: 1, quota: 2 };
             assert!(matches!(inherited.clear(&cluster), Effect::ClearAlarms { corrupt, .. } if corrupt == disarmed));
             assert_eq!(inherited.checks()[0].verdict == Verdict::Warn, disarmed);
         }

@@ -1,26 +1,26 @@
 //! The shell equivalent of `Effect::ClearAlarms`.
 
-use super::{etcdctl::ctl, members::endpoints};
+use super::{etcdctl::etcdctl_command, members::endpoints};
 use crate::{
     effect::{ClusterTarget, MemberTarget},
     plan::Login,
-    steps::restore::seconds_for,
+    steps::restore::processing_seconds,
 };
 use quorate_domain::HostId;
 
 /// Each member is addressed from its own host, because it may listen on loopback only.
 pub fn clear(logins: &[(HostId, Login)], first: &Login, cluster: &ClusterTarget, quota: u64, corrupt: bool) -> String {
     // The largest quota that etcd supports bounds the timeout, and the shell compares signed numbers.
-    let timeout = format!("--command-timeout={}s", seconds_for(quota.min(8 << 30)));
+    let timeout = format!("--command-timeout={}s", processing_seconds(quota.min(8 << 30)));
     let quota = i64::try_from(quota).unwrap_or(i64::MAX);
-    let on = |member: &MemberTarget, words: &[&str]| {
+    let etcdctl_on = |member: &MemberTarget, args: &[&str]| {
         let login =
             logins.iter().find(|(host, _)| member.host.as_ref() == Some(host)).map_or(first, |(_, login)| login);
         let endpoint = endpoints(&ClusterTarget { members: vec![member.clone()], ..cluster.clone() });
-        ctl(login, &[&["--endpoints", &endpoint, &timeout], words].concat())
+        etcdctl_command(login, &[&["--endpoints", &endpoint, &timeout], args].concat())
     };
-    let Some(any) = cluster.members.first() else { return ":".into() };
-    let mut lines = vec![format!("alarms=$({})", on(any, &["alarm", "list"]))];
+    let Some(first_member) = cluster.members.first() else { return ":".into() };
+    let mut lines = vec![format!("alarms=$({})", etcdctl_on(first_member, &["alarm", "list"]))];
     if !corrupt {
         lines
             .push("case $alarms in *CORRUPT*) echo 'the restored data has a CORRUPT alarm' >&2; exit 1 ;; esac".into());
@@ -32,11 +32,11 @@ pub fn clear(logins: &[(HostId, Login)], first: &Login, cluster: &ClusterTarget,
              if [ \"$(sed -n 's/^\"DBSize\" : //p' <<<\"$fields\")\" -ge $limit ]; then\n  \
              {}\" $(sed -n 's/^\"Revision\" : //p' <<<\"$fields\")\" || true  # fails if already compacted\n  \
              {}\nfi",
-            on(member, &["endpoint", "status", "--write-out=fields"]),
-            on(member, &["compact", "--physical"]),
-            on(member, &["defrag"]),
+            etcdctl_on(member, &["endpoint", "status", "--write-out=fields"]),
+            etcdctl_on(member, &["compact", "--physical"]),
+            etcdctl_on(member, &["defrag"]),
         ));
     }
-    lines.push(on(any, &["alarm", "disarm"]));
+    lines.push(etcdctl_on(first_member, &["alarm", "disarm"]));
     lines.join("\n")
 }

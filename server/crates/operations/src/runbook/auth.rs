@@ -1,6 +1,6 @@
 //! The shell equivalent of `Effect::Auth`.
 
-use super::{etcdctl::ctl, members::endpoints};
+use super::{etcdctl::etcdctl_command, members::endpoints};
 use crate::{
     effect::{AuthCall, ClusterTarget},
     plan::Login,
@@ -9,7 +9,7 @@ use crate::{
 /// The script does not create `root`, because the password would appear in the host's process list.
 pub fn call(login: &Login, cluster: &ClusterTarget, call: &AuthCall) -> String {
     let endpoints = endpoints(cluster);
-    let etcdctl = |words: &[&str]| ctl(login, &[&["--endpoints", endpoints.as_str()], words].concat());
+    let etcdctl = |args: &[&str]| etcdctl_command(login, &[&["--endpoints", endpoints.as_str()], args].concat());
     match call {
         AuthCall::StoreLogin { .. } | AuthCall::RegisterLogin => {
             "echo 'In Quorate, enter the password of root in the connection settings of the cluster' >&2".into()

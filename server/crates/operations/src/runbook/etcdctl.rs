@@ -7,7 +7,7 @@ use crate::{
     effect::{ClusterTarget, Condition, Effect, SnapshotWork},
     observe::LOOPBACK,
     plan::{Lane, Login, Plan, Step},
-    shell::{line, word},
+    shell::{command_line, quote},
 };
 use quorate_domain::names::split_url;
 
@@ -39,80 +39,85 @@ leaderless() {
 "#;
 
 /// etcdctl on the host of `login`.
-pub fn ctl(login: &Login, words: &[&str]) -> String {
-    let mut words: Vec<String> = words.iter().map(|w| (*w).to_owned()).collect();
+pub fn etcdctl_command(login: &Login, args: &[&str]) -> String {
+    let mut args: Vec<String> = args.iter().map(|w| (*w).to_owned()).collect();
     // A member that is closed to clients listens on loopback, which its certificate may not name.
-    if words.iter().any(|word| word.starts_with(&format!("https://{LOOPBACK}:"))) {
-        words.insert(0, "--insecure-skip-tls-verify".into());
+    if args.iter().any(|word| word.starts_with(&format!("https://{LOOPBACK}:"))) {
+        args.insert(0, "--insecure-skip-tls-verify".into());
     }
-    format!("ctl {} {}", door(login), word(&line(&words)))
+    format!("ctl {} {}", login_args(login), quote(&command_line(&args)))
 }
 
-fn door(login: &Login) -> String {
+fn login_args(login: &Login) -> String {
     let sudo = if login.sudo { "sudo -n --" } else { "" };
-    format!("{} {} {}", word(&login.destination), login.port, word(sudo))
+    format!("{} {} {}", quote(&login.destination), login.port, quote(sudo))
 }
 
 /// Exits 0 when no member follows a leader. Where that cannot be told, the script ends.
 pub fn no_quorum(login: &Login, cluster: &ClusterTarget) -> String {
     // Quoted twice: for the script, and for the host's shell.
-    let there = |text: &str| word(&word(text));
-    let each = cluster.members.iter().map(|member| {
+    let quote_twice = |text: &str| quote(&quote(text));
+    let conditions = cluster.members.iter().map(|member| {
         let (address, port) = split_url(&member.client_url).unwrap_or_default();
-        format!("leaderless {} {} {port} {}", door(login), there(&address), there(&member.client_url))
+        format!("leaderless {} {} {port} {}", login_args(login), quote_twice(&address), quote_twice(&member.client_url))
     });
-    each.collect::<Vec<_>>().join(" && ")
+    conditions.collect::<Vec<_>>().join(" && ")
 }
 
 /// What `steps` need before they ask a cluster anything. Where it wants certificates or a login, those are tried from each host
 /// that needs them, before anything is changed.
 pub fn preamble(plan: &Plan, steps: &[Step]) -> String {
-    let asked = asked(plan, steps);
-    if asked.is_empty() {
+    let queried = queried_clusters(plan, steps);
+    if queried.is_empty() {
         return String::new();
     }
     let mut script = FUNCTIONS.to_owned();
-    if let Some((_, cluster)) = asked.iter().find(|(_, cluster)| cluster.access.is_some()) {
-        let why = format!("{} requires client certificates or a login", cluster.name);
-        script.push_str(&format!("[ -n \"$(access)\" ] || {}\n", or_end(&why)));
+    if let Some((_, cluster)) = queried.iter().find(|(_, cluster)| cluster.access.is_some()) {
+        let reason = format!("{} requires client certificates or a login", cluster.name);
+        script.push_str(&format!("[ -n \"$(access)\" ] || {}\n", exit_with_hint(&reason)));
     }
     // One that the plan makes is not there yet.
-    for (login, cluster) in asked.iter().filter(|(_, cluster)| plan.cluster.is_some() && secured(cluster)) {
-        let list = ctl(login, &["--endpoints", &cluster.endpoints(), "--command-timeout=5s", "member", "list"]);
-        let why =
+    for (login, cluster) in queried.iter().filter(|(_, cluster)| plan.cluster.is_some() && needs_credentials(cluster)) {
+        let list =
+            etcdctl_command(login, &["--endpoints", &cluster.endpoints(), "--command-timeout=5s", "member", "list"]);
+        let reason =
             format!("{} has a leader, but etcdctl on {} cannot list its members", cluster.name, login.destination);
-        script.push_str(&format!("{list} >/dev/null || {{ {}; }} || {}\n", no_quorum(login, cluster), or_end(&why)));
+        script.push_str(&format!(
+            "{list} >/dev/null || {{ {}; }} || {}\n",
+            no_quorum(login, cluster),
+            exit_with_hint(&reason)
+        ));
     }
     script
 }
 
-fn secured(cluster: &ClusterTarget) -> bool {
+fn needs_credentials(cluster: &ClusterTarget) -> bool {
     cluster.access.is_some() || cluster.members.iter().any(|member| member.client_url.starts_with("https://"))
 }
 
-fn or_end(why: &str) -> String {
-    let how = "set ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY to files that exist on each host, and ETCDCTL_USER to \
+fn exit_with_hint(reason: &str) -> String {
+    let hint = "set ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY to files that exist on each host, and ETCDCTL_USER to \
      name:password if authentication is enabled";
-    format!("{{ echo {} >&2; exit 1; }}", word(&format!("{why}: {how}")))
+    format!("{{ echo {} >&2; exit 1; }}", quote(&format!("{reason}: {hint}")))
 }
 
 /// From where `steps` ask which cluster, each once.
-fn asked<'p>(plan: &'p Plan, steps: &'p [Step]) -> Vec<(&'p Login, &'p ClusterTarget)> {
-    let mut found: Vec<(&Login, &ClusterTarget)> = Vec::new();
+fn queried_clusters<'p>(plan: &'p Plan, steps: &'p [Step]) -> Vec<(&'p Login, &'p ClusterTarget)> {
+    let mut pairs: Vec<(&Login, &ClusterTarget)> = Vec::new();
     for lane in steps.iter().flat_map(|step| &step.lanes) {
         let Some(login) = login_of(plan, lane) else { continue };
         for cluster in clusters(lane) {
-            if !found.iter().any(|(from, known)| *from == login && known.name == cluster.name) {
-                found.push((login, cluster));
+            if !pairs.iter().any(|(from, known)| *from == login && known.name == cluster.name) {
+                pairs.push((login, cluster));
             }
         }
     }
-    found
+    pairs
 }
 
 fn clusters(lane: &Lane) -> impl Iterator<Item = &ClusterTarget> {
     let unless = lane.unless.iter().chain(lane.actions.iter().filter_map(|action| action.unless.as_ref()));
-    let done = lane.actions.iter().filter_map(|action| match &action.effect {
+    let from_effects = lane.actions.iter().filter_map(|action| match &action.effect {
         Effect::Member { cluster, .. }
         | Effect::Canary { cluster, .. }
         | Effect::SaveMembers { cluster }
@@ -120,13 +125,13 @@ fn clusters(lane: &Lane) -> impl Iterator<Item = &ClusterTarget> {
         | Effect::ClearAlarms { cluster, .. }
         | Effect::Space { cluster, .. }
         | Effect::Snapshot(SnapshotWork::Save { cluster, .. }) => Some(cluster),
-        Effect::Guard { condition, .. } | Effect::Wait { condition, .. } => looked_at(condition),
+        Effect::Guard { condition, .. } | Effect::Wait { condition, .. } => condition_cluster(condition),
         _ => None,
     });
-    unless.filter_map(looked_at).chain(done)
+    unless.filter_map(condition_cluster).chain(from_effects)
 }
 
-fn looked_at(condition: &Condition) -> Option<&ClusterTarget> {
+fn condition_cluster(condition: &Condition) -> Option<&ClusterTarget> {
     match condition {
         Condition::Succeeds { .. } | Condition::Prints { .. } | Condition::Serves { .. } => None,
         Condition::MembersAgree { cluster, .. }

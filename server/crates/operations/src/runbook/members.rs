@@ -2,14 +2,14 @@
 //! script that was stopped can be run again, and where etcdctl gives no answer the script ends; ids that etcd gives only when a
 //! member is added are looked up by peer URL.
 
-use super::etcdctl::ctl;
+use super::etcdctl::etcdctl_command;
 use crate::{
     effect::{ClusterTarget, MemberCall, MemberRef, MemberTarget},
     observe::LOOPBACK,
     plan::Login,
-    shell::word,
+    shell::quote,
 };
-use quorate_domain::{names::split_url, snapshots::Content, wide::Wide};
+use quorate_domain::{json_u64::JsonU64, names::split_url, snapshots::ContentSummary};
 
 /// Members that are not open to clients answer on their own hosts only: there the one of that host is asked, which answers
 /// with a majority behind it and not otherwise.
@@ -23,46 +23,49 @@ pub(super) fn endpoints(cluster: &ClusterTarget) -> String {
     closed.and_then(url).unwrap_or_else(|| cluster.endpoints())
 }
 
-fn etcdctl(login: &Login, cluster: &ClusterTarget, words: &[&str]) -> String {
+fn etcdctl(login: &Login, cluster: &ClusterTarget, args: &[&str]) -> String {
     let endpoints = endpoints(cluster);
-    let given = ["--endpoints", &endpoints, "--command-timeout=5s"];
-    ctl(login, &[given.as_slice(), words].concat())
+    let options = ["--endpoints", &endpoints, "--command-timeout=5s"];
+    etcdctl_command(login, &[options.as_slice(), args].concat())
 }
 
 /// Exits 0 when the chosen members answer and are healthy.
-pub fn healthy(login: &Login, cluster: &ClusterTarget, wanted: impl Fn(&MemberTarget) -> bool) -> String {
-    let some =
-        ClusterTarget { members: cluster.members.iter().filter(|m| wanted(m)).cloned().collect(), ..cluster.clone() };
+pub fn healthy(login: &Login, cluster: &ClusterTarget, is_selected: impl Fn(&MemberTarget) -> bool) -> String {
+    let selected = ClusterTarget {
+        members: cluster.members.iter().filter(|m| is_selected(m)).cloned().collect(),
+        ..cluster.clone()
+    };
     // etcdctl calls a member unhealthy while an alarm is raised, although it follows the leader.
     format!(
         "{{ health=$({} 2>&1) || {{ grep -q 'Active Alarm' <<<\"$health\" && \
          ! grep 'is unhealthy' <<<\"$health\" | grep -v 'Active Alarm' >/dev/null; }}; }}",
-        etcdctl(login, &some, &["endpoint", "health"])
+        etcdctl(login, &selected, &["endpoint", "health"])
     )
 }
 
 /// Exits 0 when a member says that it leads, and is no learner.
-pub fn leads(login: &Login, member: &MemberTarget) -> String {
-    let status = ctl(login, &["--endpoints", &member.client_url, "--command-timeout=1s", "endpoint", "status"]);
+pub fn is_leader(login: &Login, member: &MemberTarget) -> String {
+    let status =
+        etcdctl_command(login, &["--endpoints", &member.client_url, "--command-timeout=1s", "endpoint", "status"]);
     format!("{status} 2>/dev/null | grep -F ', true, false, ' >/dev/null")
 }
 
 /// Exits 0 when a member had as many live keys as the snapshot at this revision, or has now; which ones they are only the console
 /// knows.
-pub fn content(
+pub fn key_count_matches(
     login: &Login,
     cluster: &ClusterTarget,
     member: &str,
-    content: &Content,
-    revision: Option<Wide>,
+    content: &ContentSummary,
+    revision: Option<JsonU64>,
 ) -> String {
-    let one = cluster.members.iter().filter(|m| m.name == member).cloned().collect();
-    let one = ClusterTarget { members: one, ..cluster.clone() };
+    let target = cluster.members.iter().filter(|m| m.name == member).cloned().collect();
+    let target = ClusterTarget { members: target, ..cluster.clone() };
     let mut count = vec!["get", "", "--from-key", "--count-only", "--write-out=fields", "--consistency=s"];
-    let at = revision.map(|revision| format!("--rev={revision}"));
-    count.extend(at.as_deref());
-    let wanted = format!("\"Count\" : {}", content.keys);
-    format!("{} | grep -xF {} >/dev/null", etcdctl(login, &one, &count), word(&wanted))
+    let revision_flag = revision.map(|revision| format!("--rev={revision}"));
+    count.extend(revision_flag.as_deref());
+    let expected = format!("\"Count\" : {}", content.keys);
+    format!("{} | grep -xF {} >/dev/null", etcdctl(login, &target, &count), quote(&expected))
 }
 
 /// Exits 0 when the learner has nearly all of the leader's log. `endpoint status` prints, by comma and space, the endpoint and some
@@ -72,7 +75,7 @@ pub fn caught_up(login: &Login, cluster: &ClusterTarget, member: &MemberRef, ent
     let awk = "{ for (i = 2; i < NF && ($i \" \" $(i + 1)) !~ /^(true|false) (true|false)$/; i++); \
                if ($i == \"true\") lead = $(i + 3); if ($1 == url) own = $(i + 4) } \
                END { exit !(own != \"\" && lead != \"\" && lead - own <= max && lead - own <= lead / 10) }";
-    let (url, awk) = (word(&member.client_url), word(awk));
+    let (url, awk) = (quote(&member.client_url), quote(awk));
     // A member that is down makes etcdctl fail after it has told of the others.
     format!("{{ {status} 2>/dev/null || true; }} | awk -F', ' -v url={url} -v max={entries} {awk}")
 }
@@ -83,18 +86,18 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: 
     let list = format!("members=$({})", etcdctl(login, cluster, &["member", "list"]));
     // The member's line of the list, its id the first field.
     let grep = |member: &MemberRef| match member.id {
-        Some(id) => format!("grep {} <<<\"$members\"", word(&format!("^{id},"))),
-        None => format!("grep -F {} <<<\"$members\"", word(&format!(", {},", member.peer_url))),
+        Some(id) => format!("grep {} <<<\"$members\"", quote(&format!("^{id},"))),
+        None => format!("grep -F {} <<<\"$members\"", quote(&format!(", {},", member.peer_url))),
     };
     let id_of = |member: &MemberRef| format!("{} | grep -Eo '^[0-9a-f]+'", grep(member));
-    let known = |member: &MemberRef| {
-        let missing = word(&format!("{} is not a member of {}", member.name, cluster.name));
+    let require_id = |member: &MemberRef| {
+        let missing = quote(&format!("{} is not a member of {}", member.name, cluster.name));
         format!("{list}\nid=$({}) || {{ echo {missing} >&2; exit 1; }}", id_of(member))
     };
     // The command is one quoted word; the id is put behind it when the script runs.
     let with_id = |verb: &[&str]| {
-        let words: Vec<&str> = verb.iter().copied().chain(["QUORATE_ID"]).collect();
-        etcdctl(login, cluster, &words).replace("QUORATE_ID'", "'\"$id\"")
+        let args: Vec<&str> = verb.iter().copied().chain(["QUORATE_ID"]).collect();
+        etcdctl(login, cluster, &args).replace("QUORATE_ID'", "'\"$id\"")
     };
     // A change can succeed although etcdctl fails, as when the member that was asked is the one that is removed.
     let ensure = |done: String, command: String| {
@@ -111,31 +114,35 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: 
         }
         MemberCall::Promote(m) => {
             let voter = format!("{} | grep -v ', true$'", grep(m));
-            format!("{}\n{}", known(m), ensure(voter, with_id(&["member", "promote"])))
+            format!("{}\n{}", require_id(m), ensure(voter, with_id(&["member", "promote"])))
         }
         MemberCall::Remove(m) => format!(
             "{list}\nid=$({} || true)\n{}",
             id_of(m),
             ensure(format!("! {}", grep(m)), with_id(&["member", "remove"]))
         ),
-        MemberCall::MoveLeader(m) => format!("{}\n{}", known(m), with_id(&["move-leader"])),
-        MemberCall::StepAside(m) => {
+        MemberCall::MoveLeader(m) => format!("{}\n{}", require_id(m), with_id(&["move-leader"])),
+        MemberCall::StepDown(m) => {
             // A member that is down makes etcdctl fail after it has told of the others.
             let status = etcdctl(login, cluster, &["endpoint", "status"]);
-            let silent = word(&format!("etcdctl cannot reach any member of {}", cluster.name));
-            let own = word(&format!("{},", m.client_url));
+            let unreachable_message = quote(&format!("etcdctl cannot reach any member of {}", cluster.name));
+            let member_url = quote(&format!("{},", m.client_url));
             format!(
                 "status=$({status} || true)\n\
-                 [ -n \"$status\" ] || {{ echo {silent} >&2; exit 1; }}\n\
-                 if grep -F {own} <<<\"$status\" | grep -q ', true, false, '; then\n\
-                 id=$(grep -vF {own} <<<\"$status\" | grep ', false, false, ' | head -n 1 | cut -d, -f2 | tr -d ' ')\n\
+                 [ -n \"$status\" ] || {{ echo {unreachable_message} >&2; exit 1; }}\n\
+                 if grep -F {member_url} <<<\"$status\" | grep -q ', true, false, '; then\n\
+                 id=$(grep -vF {member_url} <<<\"$status\" | grep ', false, false, ' | head -n 1 | cut -d, -f2 | tr -d ' ')\n\
                  {}\nfi",
                 with_id(&["move-leader"])
             )
         }
         MemberCall::UpdatePeer { member: m, to, .. } => {
-            let updated = format!("{} | grep -F {}", grep(m), word(&format!(", {to}, ")));
-            format!("{}\n{}", known(m), ensure(updated, with_id(&["member", "update", &format!("--peer-urls={to}")])))
+            let updated = format!("{} | grep -F {}", grep(m), quote(&format!(", {to}, ")));
+            format!(
+                "{}\n{}",
+                require_id(m),
+                ensure(updated, with_id(&["member", "update", &format!("--peer-urls={to}")]))
+            )
         }
     }
 }
@@ -143,10 +150,10 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{HostId, MemberId, cluster::Reach};
+    use quorate_domain::{HostId, MemberId, cluster::ConnectionMode};
 
     #[test]
-    fn every_change_is_valid_shell_that_looks_first() {
+    fn member_changes_are_valid_shell_and_check_the_state_first() {
         let login = Login { destination: "ops@10.77.0.11".into(), port: 22, sudo: true };
         let url = |port: u16| format!("http://10.77.0.11:{port}");
         let target = MemberTarget {
@@ -156,7 +163,8 @@ mod tests {
             peer_url: url(2380),
             loopback: false,
         };
-        let cluster = ClusterTarget { name: "demo".into(), reach: Reach::Direct, access: None, members: vec![target] };
+        let cluster =
+            ClusterTarget { name: "demo".into(), reach: ConnectionMode::Direct, access: None, members: vec![target] };
         let member = |id| MemberRef { name: "lab1".into(), id, peer_url: url(2380), client_url: url(2379) };
         let (old, new) = (member(Some(MemberId(0xab))), member(None));
         for change in [
@@ -165,7 +173,7 @@ mod tests {
             MemberCall::Remove(old.clone()),
             MemberCall::Remove(new.clone()),
             MemberCall::MoveLeader(old.clone()),
-            MemberCall::StepAside(old.clone()),
+            MemberCall::StepDown(old.clone()),
             MemberCall::UpdatePeer { member: old, to: url(2390), outage: false },
         ] {
             let script = call(&login, &cluster, &change, 15);
@@ -181,51 +189,61 @@ mod tests {
     }
 
     /// Whether a script comes to its end where `etcdctl` runs in place of the program.
-    fn ends(script: &str, etcdctl: &str) -> bool {
+    fn succeeds(script: &str, etcdctl: &str) -> bool {
         let script = format!("set -euo pipefail\nctl() {{ {etcdctl}; }}\n{script}\n");
         std::process::Command::new("bash").args(["-c", &script]).status().expect("bash runs").success()
     }
 
     #[test]
-    fn a_change_that_is_made_is_not_asked_for_again() {
+    fn applied_member_change_is_not_repeated() {
         let login = Login { destination: "ops@10.77.0.11".into(), port: 22, sudo: true };
-        let cluster = ClusterTarget { name: "demo".into(), reach: Reach::Direct, access: None, members: Vec::new() };
+        let cluster =
+            ClusterTarget { name: "demo".into(), reach: ConnectionMode::Direct, access: None, members: Vec::new() };
         let peer_url = "http://10.77.0.12:2380".to_owned();
         let member = MemberRef { name: "lab2".into(), id: None, peer_url: peer_url.clone(), client_url: String::new() };
-        let there = |learner: bool| format!("ab, started, lab2, {peer_url}, http://10.77.0.12:2379, {learner}");
+        let member_line = |learner: bool| format!("ab, started, lab2, {peer_url}, http://10.77.0.12:2379, {learner}");
         let other = "cd, started, lab1, http://10.77.0.11:2380, http://10.77.0.11:2379, false";
-        let lists = |list: &str| format!("case $4 in *'member list') echo {} ;; *) return 1 ;; esac", word(list));
-        for (change, done, open) in [
-            (MemberCall::AddLearner(member.clone()), there(true), other.to_owned()),
-            (MemberCall::Promote(member.clone()), there(false), there(true)),
-            (MemberCall::Remove(member), other.to_owned(), there(false)),
+        let fake_member_list =
+            |list: &str| format!("case $4 in *'member list') echo {} ;; *) return 1 ;; esac", quote(list));
+        for (change, done, pending) in [
+            (MemberCall::AddLearner(member.clone()), member_line(true), other.to_owned()),
+            (MemberCall::Promote(member.clone()), member_line(false), member_line(true)),
+            (MemberCall::Remove(member), other.to_owned(), member_line(false)),
         ] {
             let script = call(&login, &cluster, &change, 0);
-            assert!(ends(&script, &lists(&done)), "{script}");
-            assert!(!ends(&script, &lists(&open)), "{script}");
+            assert!(succeeds(&script, &fake_member_list(&done)), "{script}");
+            assert!(!succeeds(&script, &fake_member_list(&pending)), "{script}");
             let response_lost = format!(
                 "if [ -n \"${{sent-}}\" ]; then {}; else {} || {{ sent=1; return 1; }}; fi",
-                lists(&done),
-                lists(&open).replace("return 1", "false")
+                fake_member_list(&done),
+                fake_member_list(&pending).replace("return 1", "false")
             );
-            assert!(ends(&script, &response_lost), "{script}");
+            assert!(succeeds(&script, &response_lost), "{script}");
         }
     }
 
     #[test]
-    fn a_learner_catches_up_whichever_etcdctl_says_so_and_whoever_is_down() {
+    fn catch_up_check_reads_3_5_and_3_6_output_with_a_member_down() {
         let login = Login { destination: "ops@10.77.0.11".into(), port: 22, sudo: true };
-        let cluster = ClusterTarget { name: "demo".into(), reach: Reach::Direct, access: None, members: Vec::new() };
+        let cluster =
+            ClusterTarget { name: "demo".into(), reach: ConnectionMode::Direct, access: None, members: Vec::new() };
         let url = |n: u8| format!("http://10.77.0.1{n}:2379");
         let new = MemberRef { name: "lab2".into(), id: None, peer_url: String::new(), client_url: url(2) };
         let script = caught_up(&login, &cluster, &new, 100);
-        for (more, after) in [("3.5.16, 20 kB", ""), ("3.6.14, 3.6.0, 20 kB, 16 kB, 20%, 2.1 GB", ", , false")] {
-            let line = |n: u8, leads: bool, applied: u32| {
-                word(&format!("{}, a{n}, {more}, {leads}, {}, 2, 9000, {applied}, {after}", url(n), !leads))
+        for (middle_fields, trailing_fields) in
+            [("3.5.16, 20 kB", ""), ("3.6.14, 3.6.0, 20 kB, 16 kB, 20%, 2.1 GB", ", , false")]
+        {
+            let line = |n: u8, is_leader: bool, applied: u32| {
+                quote(&format!(
+                    "{}, a{n}, {middle_fields}, {is_leader}, {}, 2, 9000, {applied}, {trailing_fields}",
+                    url(n),
+                    !is_leader
+                ))
             };
-            let says = |applied| format!("echo {}; echo {}; return 1", line(1, true, 9000), line(2, false, applied));
-            assert!(ends(&script, &says(8950)), "{more}: {script}");
-            assert!(!ends(&script, &says(8000)), "{more}: {script}");
+            let fake_status =
+                |applied| format!("echo {}; echo {}; return 1", line(1, true, 9000), line(2, false, applied));
+            assert!(succeeds(&script, &fake_status(8950)), "{middle_fields}: {script}");
+            assert!(!succeeds(&script, &fake_status(8000)), "{middle_fields}: {script}");
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Certificate effects as OpenSSL commands. The console exports no key, so the script uses a local directory of its own.
 
-use super::remote_words;
+use super::remote_args;
 use crate::{
     certificates::{MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY},
     effect::{Effect, Issuer, PkiWork},
     plan::{Login, Plan},
-    shell::word,
+    shell::quote,
 };
 use quorate_domain::pki::CaSlot;
 use std::net::IpAddr;
@@ -35,7 +35,7 @@ pub fn preamble(plan: &Plan) -> String {
     if !plan.effects().any(|effect| matches!(effect, Effect::Pki(_))) {
         return String::new();
     }
-    let directory = word(&format!("./{}-pki", plan.cluster_name));
+    let directory = quote(&format!("./{}-pki", plan.cluster_name));
     let mut script = format!("\n[ -n \"${{PKI:-}}\" ] || PKI={directory}\n{FUNCTIONS}");
     if plan.cluster.is_none() {
         script.push_str(&format!(
@@ -50,7 +50,7 @@ pub fn preamble(plan: &Plan) -> String {
 pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
     let put = |owner: &str, group: &str, mode: &str, path: &str| {
         let install = ["install", "-D", "-o", owner, "-g", group, "-m", mode, "/dev/stdin", path];
-        login.map_or_else(|| "false".to_owned(), |login| remote_words(login, &install))
+        login.map_or_else(|| "false".to_owned(), |login| remote_args(login, &install))
     };
     match work {
         PkiWork::CreateCa { slot } => format!("new_ca {}", slot.as_str()),
@@ -62,7 +62,7 @@ pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
             let (source, cleanup) = match issuer {
                 Issuer::Ca(slot) => (issue_member(*slot, common_name, names), "\nrm \"$pair\" \"$pair\".*"),
                 Issuer::Supplied { member } => {
-                    let name = word(&format!("member-{member}"));
+                    let name = quote(&format!("member-{member}"));
                     (format!("need {name}.crt {name}.key; pair=\"$PKI\"/{name}"), "")
                 }
             };
@@ -74,11 +74,11 @@ pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
             };
             format!("{source}\n{write}{cleanup}")
         }
-        PkiWork::WriteTrust { cas, also, path, owner, group } => {
+        PkiWork::WriteTrust { cas, extra_pem: also, path, owner, group } => {
             let files: Vec<String> = cas.iter().map(|slot| format!("{}.crt", slot.as_str())).collect();
-            let own: String = files.iter().map(|file| format!("openssl x509 -in \"$PKI\"/{file}; ")).collect();
+            let print_cas: String = files.iter().map(|file| format!("openssl x509 -in \"$PKI\"/{file}; ")).collect();
             let put = put(owner, group, "0644", path);
-            format!("need {}\n{{ {own}printf %s {}; }} | {put}", files.join(" "), word(also))
+            format!("need {}\n{{ {print_cas}printf %s {}; }} | {put}", files.join(" "), quote(also))
         }
         PkiWork::ConsoleCredentials { issuer: Some(slot), .. } => format!(
             "# In Quorate: import the CA, and use console.crt and console.key as the cluster's credentials.\n\
@@ -102,8 +102,8 @@ fn issue_member(slot: CaSlot, common_name: &str, names: &[String]) -> String {
     format!(
         "pair=$(mktemp -p \"$PKI\")\nissue {} \"$pair\" {} -addext extendedKeyUsage=serverAuth,clientAuth -addext {}",
         slot.as_str(),
-        word(&subject),
-        word(&format!("subjectAltName={}", names.join(",")))
+        quote(&subject),
+        quote(&format!("subjectAltName={}", names.join(",")))
     )
 }
 
@@ -123,7 +123,7 @@ mod tests {
             PkiWork::ActivateNextCa,
             PkiWork::WriteTrust {
                 cas: vec![CaSlot::Current],
-                also: String::new(),
+                extra_pem: String::new(),
                 path: path("ca.crt"),
                 owner: owner.clone(),
                 group: group.clone(),

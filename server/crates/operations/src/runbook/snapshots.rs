@@ -1,42 +1,42 @@
 //! Snapshots in a runbook. Invariant: what is in a vault comes from whoever runs the script, as the file that SNAPSHOT names,
 //! and is held against the SHA-256 that was reviewed.
 
-use super::{etcdctl::ctl, remote_words};
+use super::{etcdctl::etcdctl_command, remote_args};
 use crate::{
     effect::{Effect, SnapshotWork},
     plan::{Login, Step},
-    shell::word,
+    shell::quote,
 };
 use quorate_domain::HostId;
 
 /// The script of one piece of work; `logins` are those of all hosts.
-pub fn work(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) -> String {
+pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) -> String {
     match work {
         SnapshotWork::Save { cluster, member } => {
             let url = cluster.members.iter().find(|m| m.name == *member).map_or("", |m| m.client_url.as_str());
             let path = format!("/var/tmp/before-restore-{member}.db");
-            ctl(login, &["--endpoints", url, "snapshot", "save", &path])
+            etcdctl_command(login, &["--endpoints", url, "snapshot", "save", &path])
         }
         SnapshotWork::Fetch(snapshot) => format!(
             "[ -n \"${{SNAPSHOT:-}}\" ] || {{ echo {} >&2; exit 1; }}\n\
              echo {}\"  $SNAPSHOT\" | sha256sum --check --strict -",
-            word(&format!("SNAPSHOT must name the downloaded file {}", snapshot.name)),
-            word(&snapshot.sha256),
+            quote(&format!("SNAPSHOT must name the downloaded file {}", snapshot.name)),
+            quote(&snapshot.sha256),
         ),
-        SnapshotWork::Bring { path, .. } => {
-            format!("{} <\"$SNAPSHOT\"", remote_words(login, &["install", "-m", "0600", "/dev/stdin", path]))
+        SnapshotWork::Upload { path, .. } => {
+            format!("{} <\"$SNAPSHOT\"", remote_args(login, &["install", "-m", "0600", "/dev/stdin", path]))
         }
-        SnapshotWork::Carry { from, from_name, source, path, .. } => {
+        SnapshotWork::CopyFromHost { from, from_name, source, path, .. } => {
             let other = logins.iter().find(|(host, _)| host == from);
-            let read = other.map(|(_, login)| remote_words(login, &["cat", source]));
-            let put = remote_words(login, &["install", "-m", "0600", "/dev/stdin", path]);
+            let read = other.map(|(_, login)| remote_args(login, &["cat", source]));
+            let put = remote_args(login, &["install", "-m", "0600", "/dev/stdin", path]);
             // A file of its own: a pipe would hide that reading failed.
             match read {
                 Some(read) => format!(
                     "carried=$(mktemp)\n{read} </dev/null >\"$carried\"\n{put} <\"$carried\"\nrm -f \"$carried\""
                 ),
                 None => {
-                    format!("echo {} >&2; exit 1", word(&format!("copy {source} from {from_name} to {path} first")))
+                    format!("echo {} >&2; exit 1", quote(&format!("copy {source} from {from_name} to {path} first")))
                 }
             }
         }
@@ -45,11 +45,11 @@ pub fn work(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) -> S
 }
 
 /// Whether a step that is done checks the snapshot's file, and one of those that are left reads it: the console read another one.
-pub fn is_read_again(done: &Step, left: &[Step]) -> bool {
-    let has = |steps: &[Step], wanted: fn(&SnapshotWork) -> bool| {
+pub fn must_verify_again(done: &Step, remaining: &[Step]) -> bool {
+    let has = |steps: &[Step], predicate: fn(&SnapshotWork) -> bool| {
         let mut actions = steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.actions);
-        actions.any(|action| matches!(&action.effect, Effect::Snapshot(work) if wanted(work)))
+        actions.any(|action| matches!(&action.effect, Effect::Snapshot(work) if predicate(work)))
     };
     has(std::slice::from_ref(done), |work| matches!(work, SnapshotWork::Fetch(_)))
-        && has(left, |work| matches!(work, SnapshotWork::Bring { .. }))
+        && has(remaining, |work| matches!(work, SnapshotWork::Upload { .. }))
 }

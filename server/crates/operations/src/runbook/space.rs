@@ -1,40 +1,40 @@
 //! The shell equivalent of `Effect::Space`.
 
-use super::etcdctl::ctl;
+use super::etcdctl::etcdctl_command;
 use crate::{
     effect::{ClusterTarget, MemberTarget, SpaceCall},
     plan::Login,
-    shell::word,
+    shell::quote,
 };
 use quorate_domain::space::headroom_limit;
 
 pub fn call(login: &Login, cluster: &ClusterTarget, call: &SpaceCall) -> String {
-    let at = |endpoints: &str, words: &[&str]| {
-        ctl(login, &[&["--endpoints", endpoints, "--command-timeout=1800s"], words].concat())
+    let etcdctl = |endpoints: &str, args: &[&str]| {
+        etcdctl_command(login, &[&["--endpoints", endpoints, "--command-timeout=1800s"], args].concat())
     };
     // The values of one status field, in ascending order.
     let field = |endpoints: &str, name: &str| {
-        let status = at(endpoints, &["endpoint", "status", "--write-out=fields"]);
+        let status = etcdctl(endpoints, &["endpoint", "status", "--write-out=fields"]);
         format!("{status} | grep '^\"{name}\" : ' | cut -d' ' -f3 | sort -n")
     };
-    let or_exit = |why: &str| format!("{{ echo {} >&2; exit 1; }}", word(why));
-    let all = cluster.endpoints();
+    let or_exit = |message: &str| format!("{{ echo {} >&2; exit 1; }}", quote(message));
+    let all_endpoints = cluster.endpoints();
     match call {
         SpaceCall::Compact { revision } => {
-            let current = || format!("$({} | tail -n 1)", field(&all, "Revision"));
-            let mut lines = vec![format!("revision={}", revision.map_or_else(current, |at| at.to_string()))];
+            let current = || format!("$({} | tail -n 1)", field(&all_endpoints, "Revision"));
+            let mut lines = vec![format!("revision={}", revision.map_or_else(current, |etcdctl| etcdctl.to_string()))];
             lines.extend(cluster.members.iter().map(|member| {
                 format!(
                     "out=$({}\" $revision\" 2>&1) || grep -q 'has been compacted' <<<\"$out\" || {{ echo \"$out\" >&2; exit 1; }}",
-                    at(&member.client_url, &["compact", "--physical"])
+                    etcdctl(&member.client_url, &["compact", "--physical"])
                 )
             }));
             lines.join("\n")
         }
-        SpaceCall::Defragment { member, .. } => at(&member.client_url, &["defrag"]),
+        SpaceCall::Defragment { member, .. } => etcdctl(&member.client_url, &["defrag"]),
         SpaceCall::CheckHeadroom { quota } => format!(
             "size=$({} | tail -n 1)\n[ \"$size\" -lt {} ] || {}",
-            field(&all, "DBSize"),
+            field(&all_endpoints, "DBSize"),
             // The shell compares signed numbers.
             i64::try_from(headroom_limit(quota.0)).unwrap_or(i64::MAX),
             or_exit("the live data is more than 90% of the quota: raise quota-backend-bytes or delete keys"),
@@ -47,17 +47,17 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &SpaceCall) -> String 
                 "revision=$({} | sed -n 1p)\nhashes=$({}\" --rev=$revision\" | cut -d, -f2 | sort -u | wc -l)\n\
                  [ \"$hashes\" = 1 ] || {}",
                 field(&urls, "Revision"),
-                at(&urls, &["endpoint", "hashkv"]),
+                etcdctl(&urls, &["endpoint", "hashkv"]),
                 or_exit("the members have different hashes"),
             )
         }
         // etcdctl can only disarm all types at once.
         SpaceCall::Disarm { alarms } => format!(
             "alarms=$({})\n[ -z \"$alarms\" ] || ! grep -Ev {} <<<\"$alarms\" || {}\n{}",
-            at(&all, &["alarm", "list"]),
-            word(&alarms.join("|")),
+            etcdctl(&all_endpoints, &["alarm", "list"]),
+            quote(&alarms.join("|")),
             or_exit("another alarm is raised, which `alarm disarm` would also disarm"),
-            at(&all, &["alarm", "disarm"]),
+            etcdctl(&all_endpoints, &["alarm", "disarm"]),
         ),
     }
 }

@@ -1,43 +1,44 @@
 //! Upgrades and downgrades in a runbook. etcdctl does not show the cluster version or the feature gates, so curl reads them.
 
-use super::{action_script, condition_script, etcdctl::ctl};
+use super::{action_script, condition_script, etcdctl::etcdctl_command};
 use crate::{
-    effect::{ClusterTarget, MemberTarget, VersionState, downgrade_command, line_name},
+    effect::{ClusterTarget, MemberTarget, VersionState, downgrade_command, minor_version},
     plan::{Lane, Login, Plan},
-    shell::word,
+    shell::quote,
 };
 use quorate_domain::version::Version;
 
 /// Exits 0 if `state` holds.
 pub fn state(login: &Login, cluster: &ClusterTarget, state: &VersionState) -> String {
     let get = |member: &MemberTarget, path: &str| curl(login, &format!("{}{path}", member.client_url));
-    let named = |name: &str, path: &str| {
+    let get_from = |name: &str, path: &str| {
         let member = cluster.members.iter().find(|member| member.name == name);
         member.map_or_else(|| "false".into(), |member| get(member, path))
     };
-    let prints = |command: String, pattern: String| format!("{command} | grep -E {} >/dev/null", word(&pattern));
+    let prints = |command: String, pattern: String| format!("{command} | grep -E {} >/dev/null", quote(&pattern));
     match state {
         VersionState::Runs { member, version } => {
-            prints(named(member, "/version"), format!(r#""etcdserver":"{version}""#))
+            prints(get_from(member, "/version"), format!(r#""etcdserver":"{version}""#))
         }
         VersionState::Cluster { version, storage } => {
-            let line = line_name(*version);
+            let line = minor_version(*version);
             let storage = if *storage { format!(r#"(}}|,"storage":"{line}.0")"#) } else { String::new() };
-            let each = cluster.members.iter();
-            let each = each.map(|m| prints(get(m, "/version"), format!(r#""etcdcluster":"{line}.0"{storage}"#)));
-            each.collect::<Vec<_>>().join(" && ")
+            let conditions = cluster.members.iter();
+            let conditions =
+                conditions.map(|m| prints(get(m, "/version"), format!(r#""etcdcluster":"{line}.0"{storage}"#)));
+            conditions.collect::<Vec<_>>().join(" && ")
         }
         VersionState::Reversible { member, to } => {
-            let old = format!(r#""etcdserver":"{}\."#, line_name(*to));
-            let each = cluster.members.iter().map(|m| prints(get(m, "/version"), old.clone()));
-            format!("{} || ! {} >/dev/null", each.collect::<Vec<_>>().join(" || "), named(member, "/version"))
+            let old = format!(r#""etcdserver":"{}\."#, minor_version(*to));
+            let conditions = cluster.members.iter().map(|m| prints(get(m, "/version"), old.clone()));
+            format!("{} || ! {} >/dev/null", conditions.collect::<Vec<_>>().join(" || "), get_from(member, "/version"))
         }
         VersionState::Gates { member, gates } => {
-            let each = gates.iter().map(|(name, enabled)| {
+            let conditions = gates.iter().map(|(name, enabled)| {
                 let metric = format!(r#"^etcd_server_feature_enabled.name="{name}".* {}$"#, u8::from(*enabled));
-                prints(named(member, "/metrics"), metric)
+                prints(get_from(member, "/metrics"), metric)
             });
-            each.collect::<Vec<_>>().join(" && ")
+            conditions.collect::<Vec<_>>().join(" && ")
         }
     }
 }
@@ -46,14 +47,14 @@ pub fn state(login: &Login, cluster: &ClusterTarget, state: &VersionState) -> St
 /// the command in 3.5.
 pub fn downgrade(login: &Login, cluster: &ClusterTarget, to: Option<Version>) -> String {
     let (endpoints, command) = (cluster.endpoints(), downgrade_command(to));
-    let words: Vec<&str> = ["--endpoints", endpoints.as_str()].into_iter().chain(command.split(' ')).collect();
-    format!("{} || true", ctl(login, &words))
+    let args: Vec<&str> = ["--endpoints", endpoints.as_str()].into_iter().chain(command.split(' ')).collect();
+    format!("{} || true", etcdctl_command(login, &args))
 }
 
 /// Updates each voting member with its current peer URLs.
 pub fn save_members(login: &Login, cluster: &ClusterTarget) -> String {
     let endpoints = cluster.endpoints();
-    let member = |verb: &str| ctl(login, &["--endpoints", &endpoints, "member", verb]);
+    let member = |verb: &str| etcdctl_command(login, &["--endpoints", &endpoints, "member", verb]);
     format!(
         "{} | awk -F', ' '$6 == \"false\" {{ print $1, $4 }}' |\n\
          while read -r id urls; do {}\" $id --peer-urls='$urls'\"; done",
@@ -63,7 +64,7 @@ pub fn save_members(login: &Login, cluster: &ClusterTarget) -> String {
 }
 
 /// Wraps the script of a lane so that a failure runs the lane's rollback.
-pub fn rolling_back(plan: &Plan, login: &Login, lane: &Lane, body: &str) -> String {
+pub fn with_rollback(plan: &Plan, login: &Login, lane: &Lane, body: &str) -> String {
     let untouched = lane.undo_unless.as_ref().map_or_else(|| "false".into(), |c| condition_script(login, c));
     let undo: String = lane.undo.iter().map(|action| action_script(&plan.logins, login, action)).collect();
     format!(
@@ -79,8 +80,8 @@ fn curl(login: &Login, url: &str) -> String {
                ${ETCDCTL_CERT:+--cert '$ETCDCTL_CERT' --key '$ETCDCTL_KEY'}";
     format!(
         "on {} {} \"{sudo}curl -fs --noproxy '*' --max-time 5 {tls} \"{} </dev/null",
-        word(&login.destination),
+        quote(&login.destination),
         login.port,
-        word(&word(url))
+        quote(&quote(url))
     )
 }

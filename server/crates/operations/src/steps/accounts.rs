@@ -1,27 +1,27 @@
 //! The user that etcd runs as. Invariant: an existing user is reused as it is; one that the operation made goes at
 //! undo only when none of its files are left in the data directory.
 
-use super::{Part, files::Ownership};
+use super::{ReversibleActions, files::Ownership};
 use crate::effect::{Action, Condition, Run};
 
 /// The guide's user.
 pub const USER: &str = "etcd";
 
 /// A file or directory of that user and its group.
-pub fn own(mode: u32) -> Ownership {
+pub fn etcd_ownership(mode: u32) -> Ownership {
     Ownership::new(USER, USER, mode)
 }
 
 /// Creates the user and the group unless they exist. The rollback removes a user that did not exist at planning.
-pub fn service_user(user: &str, group: &str, existed: bool, data_dir: &str) -> Part {
+pub fn service_user(user: &str, group: &str, existed: bool, data_dir: &str) -> ReversibleActions {
     let (groupadd, primary) = if group == user {
-        (Part::default(), "--user-group".to_owned())
+        (ReversibleActions::default(), "--user-group".to_owned())
     } else {
-        (Part::run(Run::new(["groupadd", "--system", "--force", group])), format!("--gid={group}"))
+        (ReversibleActions::run(Run::new(["groupadd", "--system", "--force", group])), format!("--gid={group}"))
     };
-    let make = Run::new(["useradd", "--system", &primary, "--no-create-home", "--shell", "/usr/sbin/nologin", user]);
-    let there = Condition::succeeds(["id", "-u", user]);
-    let remove = Action::from(Run::new(["userdel", user]).also_ok(6)).unless(Condition::exists(data_dir));
+    let useradd = Run::new(["useradd", "--system", &primary, "--no-create-home", "--shell", "/usr/sbin/nologin", user]);
+    let user_exists = Condition::succeeds(["id", "-u", user]);
+    let remove = Action::from(Run::new(["userdel", user]).allow_status(6)).unless(Condition::exists(data_dir));
     let undo = if existed { Vec::new() } else { vec![remove] };
-    groupadd.then(Part { actions: vec![Action::from(make).unless(there)], undo })
+    groupadd.then(ReversibleActions { actions: vec![Action::from(useradd).unless(user_exists)], undo })
 }

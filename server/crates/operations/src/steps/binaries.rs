@@ -1,7 +1,7 @@
 //! etcd's binaries on a host. Invariant: an archive is unpacked only after its SHA-256 was right; `etcd` itself is put
 //! in place last, so that a right version of it means that all three are there.
 
-use super::{HOST_DIR, Part, files};
+use super::{HOST_DIR, ReversibleActions, files};
 use crate::effect::{Action, Condition, Effect, Run};
 use quorate_domain::version::{Arch, Version};
 
@@ -11,7 +11,7 @@ pub use quorate_domain::install::BIN_DIR;
 pub const NAMES: [&str; 3] = ["etcdutl", "etcdctl", "etcd"];
 
 /// Renames each `DIR/.NAME.quorate-new` to `DIR/NAME`. One command, because each costs a round trip.
-const PLACE: &str = r#"set -e; chown root:root "$@"; chmod 0755 "$@"; sync "$@"
+const RENAME_SCRIPT: &str = r#"set -e; chown root:root "$@"; chmod 0755 "$@"; sync "$@"
 for new; do name=${new##*/.}; mv --no-target-directory "$new" "${new%/*}/${name%.quorate-new}"; done"#;
 
 /// A release for one host.
@@ -43,7 +43,7 @@ impl Release {
 }
 
 /// This version is in `dir` already.
-pub fn in_place(version: Version, dir: &str) -> Condition {
+pub fn is_installed(version: Version, dir: &str) -> Condition {
     Condition::Prints {
         argv: vec![format!("{dir}/etcd"), "--version".into()],
         text: format!("etcd Version: {version}\n"),
@@ -51,8 +51,8 @@ pub fn in_place(version: Version, dir: &str) -> Condition {
 }
 
 /// The host downloads the archive itself.
-pub fn download(release: &Release) -> Part {
-    let part = format!("{}.part", release.archive());
+pub fn download(release: &Release) -> ReversibleActions {
+    let partial = format!("{}.part", release.archive());
     let curl = Run::new([
         "curl",
         "--fail",
@@ -68,21 +68,21 @@ pub fn download(release: &Release) -> Part {
         "--max-time",
         "900",
         "--output",
-        &part,
+        &partial,
         &release.url(),
     ]);
     with_archive(
         release,
         vec![
-            curl.within(920).as_job().into(),
-            files::verify(&part, &release.sha256).into(),
-            Run::new(["mv", "--no-target-directory", &part, &release.archive()]).into(),
+            curl.with_timeout(920).as_job().into(),
+            files::verify(&partial, &release.sha256).into(),
+            Run::new(["mv", "--no-target-directory", &partial, &release.archive()]).into(),
         ],
     )
 }
 
 /// The console pushes the archive.
-pub fn push(release: &Release) -> Part {
+pub fn push(release: &Release) -> ReversibleActions {
     let push = Effect::PushArchive {
         version: release.version,
         arch: release.arch,
@@ -93,46 +93,46 @@ pub fn push(release: &Release) -> Part {
     with_archive(release, vec![push.into(), files::verify(&release.archive(), &release.sha256).into()])
 }
 
-fn with_archive(release: &Release, bring: Vec<Action>) -> Part {
+fn with_archive(release: &Release, transfer: Vec<Action>) -> ReversibleActions {
     let mut actions: Vec<Action> = vec![Run::new(["install", "-d", "-m", "0700", &Release::dir()]).into()];
-    actions.extend(bring);
-    Part {
+    actions.extend(transfer);
+    ReversibleActions {
         actions,
         undo: vec![Run::new(["rm", "-f", &release.archive(), &format!("{}.part", release.archive())]).into()],
     }
 }
 
 /// Unpacks the archive and puts the binaries in `dir`, root:root 0755; `present` are the ones that are there now.
-pub fn install(release: &Release, dir: &str, present: &[String], selinux: bool, token: &str) -> Part {
-    let mut part = Part::default();
+pub fn install(release: &Release, dir: &str, present: &[String], selinux: bool, token: &str) -> ReversibleActions {
+    let mut actions = ReversibleActions::default();
     for name in NAMES {
         let path = format!("{dir}/{name}");
-        part = part.then(if present.iter().any(|p| p == name) {
-            files::keep(&path, token)
+        actions = actions.then(if present.iter().any(|p| p == name) {
+            files::back_up(&path, token)
         } else {
-            Part { actions: Vec::new(), undo: vec![Run::new(["rm", "-f", &path]).into()] }
+            ReversibleActions { actions: Vec::new(), undo: vec![Run::new(["rm", "-f", &path]).into()] }
         });
     }
-    part = part.then(put(release, dir));
+    actions = actions.then(unpack(release, dir));
     if selinux {
         // A file that was moved or unpacked keeps its label, the usual cause of trouble with SELinux.
-        part = part.then(Part::run(Run::new(
+        actions = actions.then(ReversibleActions::run(Run::new(
             ["restorecon"].into_iter().map(str::to_owned).chain(NAMES.iter().map(|n| format!("{dir}/{n}"))),
         )));
     }
-    part
+    actions
 }
 
 /// Removes the archive. Not a part of `install`: a host that goes down between putting the
 /// binaries in place and this has them in place when the lane is tried again, and this is still to be done.
-pub fn tidy(release: &Release) -> Part {
-    Part::run(Run::new(["rm", "-f", &release.archive()]))
+pub fn remove_archive(release: &Release) -> ReversibleActions {
+    ReversibleActions::run(Run::new(["rm", "-f", &release.archive()]))
 }
 
 /// Unpacks the binaries beside their places, syncs them, and renames them there: after a power cut each is the old one or
 /// the new one, whole.
-fn put(release: &Release, dir: &str) -> Part {
-    let beside = |name: &str| format!("{dir}/.{name}.quorate-new");
+fn unpack(release: &Release, dir: &str) -> ReversibleActions {
+    let temp_path = |name: &str| format!("{dir}/.{name}.quorate-new");
     let stem = release.version.archive_stem(release.arch);
     // `etcd-v3.5.16-linux-amd64/etcd` becomes `.etcd.quorate-new`.
     let extract = ["tar", "--extract", "--gzip", "--no-same-owner", "--file", &release.archive(), "--directory", dir]
@@ -140,12 +140,12 @@ fn put(release: &Release, dir: &str) -> Part {
         .into_iter()
         .chain(["--transform".to_owned(), "s|.*/\\(.*\\)|.\\1.quorate-new|".to_owned()])
         .chain(NAMES.map(|name| format!("{stem}/{name}")));
-    let files = NAMES.map(beside);
-    let place = ["/bin/sh", "-c", PLACE, "sh"].map(str::to_owned).into_iter().chain(files.clone());
+    let files = NAMES.map(temp_path);
+    let rename = ["/bin/sh", "-c", RENAME_SCRIPT, "sh"].map(str::to_owned).into_iter().chain(files.clone());
     let remove = ["rm", "-f"].map(str::to_owned).into_iter().chain(files);
-    Part {
-        actions: vec![Run::new(extract).within(120).into(), Run::new(place).within(120).into()],
-        undo: vec![Run::new(remove).within(120).into()],
+    ReversibleActions {
+        actions: vec![Run::new(extract).with_timeout(120).into(), Run::new(rename).with_timeout(120).into()],
+        undo: vec![Run::new(remove).with_timeout(120).into()],
     }
 }
 
@@ -163,16 +163,16 @@ mod tests {
     }
 
     #[test]
-    fn the_url_is_upstreams_layout() {
+    fn url_follows_the_upstream_layout() {
         assert_eq!(release().url(), "http://m/v3.5.16/etcd-v3.5.16-linux-amd64.tar.gz");
     }
 
     #[test]
-    fn binaries_that_were_there_are_kept_and_new_ones_removed_by_undo() {
-        let part = install(&release(), BIN_DIR, &["etcd".into()], false, "tok");
-        let undo = format!("{:?}", part.undo);
+    fn rollback_restores_existing_binaries_and_removes_new_ones() {
+        let work = install(&release(), BIN_DIR, &["etcd".into()], false, "tok");
+        let undo = format!("{:?}", work.undo);
         assert!(undo.contains("usr%bin%etcd") && undo.contains("\"rm\", \"-f\", \"/usr/bin/etcdctl\""), "{undo}");
-        let actions = format!("{:?}", part.actions);
+        let actions = format!("{:?}", work.actions);
         assert!(actions.find("cp").expect("kept") < actions.find("tar").expect("unpacked"));
     }
 }

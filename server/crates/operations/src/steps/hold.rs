@@ -2,11 +2,11 @@
 //! directory, so that no file system that is mounted late, or not at all, can show one without the other; the unit itself stays
 //! as it is.
 
-use super::Part;
+use super::ReversibleActions;
 use crate::effect::{Action, Condition, Effect, Run};
 
 /// What lies beside the hold and says so to whoever finds it.
-const WORDS: &str = "Written by Quorate: etcd on this host must not start before all members of its cluster are ready.\n\
+const HOLD_NOTICE: &str = "Written by Quorate: etcd on this host must not start before all members of its cluster are ready.\n\
                      The operation that wrote this removes it. By hand: remove it, then start the unit.\n";
 
 fn directory(unit: &str) -> String {
@@ -24,8 +24,8 @@ fn drop_in_path(unit: &str) -> String {
 
 /// Holds the unit; one that runs goes on until it is stopped.
 pub fn hold(unit: &str) -> Vec<Action> {
-    let (directory, held, drop_in) = (directory(unit), hold_path(unit), drop_in_path(unit));
-    let condition = format!("ConditionPathExists=!{held}");
+    let (directory, hold_file, drop_in) = (directory(unit), hold_path(unit), drop_in_path(unit));
+    let condition = format!("ConditionPathExists=!{hold_file}");
     let put = |path: &str, content: String| Effect::PutFile {
         path: path.into(),
         owner: "root".into(),
@@ -36,7 +36,7 @@ pub fn hold(unit: &str) -> Vec<Action> {
     };
     vec![
         Run::new(["mkdir", "--parents", &directory]).into(),
-        put(&held, WORDS.into()).into(),
+        put(&hold_file, HOLD_NOTICE.into()).into(),
         put(&drop_in, format!("[Unit]\n{condition}\n")).into(),
         // The names too must outlive a power cut.
         Run::new(["sync", &directory]).into(),
@@ -54,9 +54,9 @@ pub fn hold(unit: &str) -> Vec<Action> {
 
 /// Lifts it. The unit is left as it is, so one that does not run has to be started.
 pub fn lift(unit: &str) -> Vec<Action> {
-    let (directory, held, drop_in) = (directory(unit), hold_path(unit), drop_in_path(unit));
+    let (directory, hold_file, drop_in) = (directory(unit), hold_path(unit), drop_in_path(unit));
     vec![
-        Run::new(["rm", "-f", &held, &drop_in]).into(),
+        Run::new(["rm", "-f", &hold_file, &drop_in]).into(),
         Action::from(Run::new(["rmdir", "--ignore-fail-on-non-empty", &directory]))
             .unless(Condition::absent(&directory)),
         Run::new(["systemctl", "daemon-reload"]).into(),
@@ -65,42 +65,44 @@ pub fn lift(unit: &str) -> Vec<Action> {
 
 /// How a unit was found before it is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Before {
+pub enum PriorUnitState {
     /// It ran, or tried to.
-    Ran,
+    Running,
     /// It did not run.
-    Rested,
+    Stopped,
     /// An operation that has not ended held it already.
     Held,
     /// Such an operation held it, but had not stopped it yet.
-    HeldAndRan,
+    HeldAndRunning,
 }
 
-impl Before {
+impl PriorUnitState {
     /// Of a unit that is held, or else runs (or tries to).
-    pub fn of(held: bool, runs: bool) -> Self {
-        match (held, runs) {
+    pub fn new(held: bool, running: bool) -> Self {
+        match (held, running) {
             (true, false) => Self::Held,
-            (true, true) => Self::HeldAndRan,
-            (false, true) => Self::Ran,
-            (false, false) => Self::Rested,
+            (true, true) => Self::HeldAndRunning,
+            (false, true) => Self::Running,
+            (false, false) => Self::Stopped,
         }
     }
 }
 
 /// Holds the unit; undo lifts the hold and starts the unit if it ran before. One that somebody else set stays.
-pub fn hold_part(unit: &str, before: Before) -> Part {
-    let undo = match before {
-        Before::Ran => [lift(unit), start(unit)].concat(),
-        Before::Rested => lift(unit),
-        Before::Held => Vec::new(),
+pub fn reversible_hold(unit: &str, prior: PriorUnitState) -> ReversibleActions {
+    let undo = match prior {
+        PriorUnitState::Running => [lift(unit), start(unit)].concat(),
+        PriorUnitState::Stopped => lift(unit),
+        PriorUnitState::Held => Vec::new(),
         // systemd checks the hold when the start job runs, so the hold returns only after that.
-        Before::HeldAndRan => [lift(unit), start(unit), vec![left_inactive(unit)], hold(unit)].concat(),
+        PriorUnitState::HeldAndRunning => {
+            [lift(unit), start(unit), vec![wait_until_not_inactive(unit)], hold(unit)].concat()
+        }
     };
-    Part { actions: hold(unit), undo }
+    ReversibleActions { actions: hold(unit), undo }
 }
 
-fn left_inactive(unit: &str) -> Action {
+fn wait_until_not_inactive(unit: &str) -> Action {
     let script = r#"[ "$(systemctl show --property=ActiveState --value "$1")" != inactive ]"#;
     Effect::Wait { condition: Condition::succeeds(["/bin/sh", "-c", script, "sh", unit]), deadline_seconds: 60 }.into()
 }
@@ -108,7 +110,7 @@ fn left_inactive(unit: &str) -> Action {
 /// Starts the unit without waiting for it: members of a cluster wait for each other.
 pub fn start(unit: &str) -> Vec<Action> {
     vec![
-        Run::new(["systemctl", "reset-failed", unit]).also_ok(1).into(),
+        Run::new(["systemctl", "reset-failed", unit]).allow_status(1).into(),
         Run::new(["systemctl", "start", "--no-block", unit]).into(),
     ]
 }
@@ -118,21 +120,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hold_lies_beside_the_drop_in_that_asks_for_it() {
+    fn hold_file_is_written_before_its_drop_in() {
         assert_eq!(hold_path("etcd.service"), "/etc/systemd/system/etcd.service.d/quorate-hold");
-        let done = serde_json::to_string(&hold("etcd.service")).expect("json");
-        assert!(done.contains("ConditionPathExists=!/etc/systemd/system/etcd.service.d/quorate-hold\\n"), "{done}");
-        let at = |text: &str| done.find(text).expect("there");
-        assert!(at("must not start") < at("[Unit]"), "the file is there before anything asks for it");
-        assert!(at("sync") < at("daemon-reload"));
+        let json = serde_json::to_string(&hold("etcd.service")).expect("json");
+        assert!(json.contains("ConditionPathExists=!/etc/systemd/system/etcd.service.d/quorate-hold\\n"), "{json}");
+        let position = |text: &str| json.find(text).expect("there");
+        assert!(position("must not start") < position("[Unit]"), "the file is there before anything asks for it");
+        assert!(position("sync") < position("daemon-reload"));
     }
 
     #[test]
-    fn undo_lifts_before_it_starts_and_starts_only_what_ran() {
-        let undo = |before| format!("{:?}", hold_part("etcd.service", before).undo);
-        let (up, down) = (undo(Before::Ran), undo(Before::Rested));
+    fn rollback_lifts_the_hold_and_starts_only_a_running_unit() {
+        let undo = |prior| format!("{:?}", reversible_hold("etcd.service", prior).undo);
+        let (up, down) = (undo(PriorUnitState::Running), undo(PriorUnitState::Stopped));
         assert!(up.find("quorate-hold").expect("lifted") < up.find("\"start\"").expect("started"), "{up}");
         assert!(down.contains("quorate-hold") && !down.contains("\"start\""), "{down}");
-        assert_eq!(hold_part("etcd.service", Before::Held).undo, [], "what somebody else holds stays held");
+        assert_eq!(
+            reversible_hold("etcd.service", PriorUnitState::Held).undo,
+            [],
+            "what somebody else holds stays held"
+        );
     }
 }

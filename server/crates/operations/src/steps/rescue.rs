@@ -3,7 +3,7 @@
 //! directory, whose data directory is a copy there; that etcd has no network but its own loopback, and its clients' socket lies in a
 //! directory that only root and its user enter. It is a transient unit: nothing starts it again.
 
-use super::{Part, binaries::Release, restore::Begin};
+use super::{ReversibleActions, binaries::Release, restore::RestoreSpec};
 use crate::{
     config::MemberConfig,
     effect::{Action, Condition, Effect, Run},
@@ -14,7 +14,7 @@ const SOCKET: &str = "unix://throwaway:1";
 
 /// $1 data directory, $2 directory of the log where that is elsewhere or empty, $3 the copy, $4 the one file that has to be whole, or empty
 /// where all have to be. Links are followed: whoever opens a copy must not write to a log on another disk. Synced before it has its name.
-const COPY: &str = r#"set -eu
+const COPY_SCRIPT: &str = r#"set -eu
 umask 077
 part=$3.part
 rm -rf -- "$part"
@@ -33,7 +33,7 @@ du -sh -- "$3"
 "#;
 
 /// $1 seconds, $2 `COPY`, then what that takes. What cannot be read is said, and nothing of a half copy stays.
-const COPY_OR_LEAVE: &str = r#"limit=$1 copy=$2
+const BEST_EFFORT_COPY_SCRIPT: &str = r#"limit=$1 copy=$2
 shift 2
 timeout -k 10 "$limit" /bin/sh -c "$copy" sh "$@" && exit
 rm -rf -- "$3.part"
@@ -41,7 +41,7 @@ echo "cannot copy all of $1/member; the original stays in place until it is move
 "#;
 
 /// $1 the file, $2 its name beside the data. Synced before it has that: whoever reads it begins with all of it.
-const BRING: &str = r#"set -eu
+const ATOMIC_COPY_SCRIPT: &str = r#"set -eu
 cp --reflink=auto --no-target-directory -- "$1" "$2.part"
 sync -- "$2.part"
 mv -T -- "$2.part" "$2"
@@ -51,7 +51,7 @@ mv -T -- "$2.part" "$2"
 /// A cluster that wants a login gives no
 /// snapshot without one, and the console's may be gone: then the database is taken as etcd left it, which is the same. Disks for data are
 /// often mounted noexec: what was brought there does not run then, and the etcd that is installed opens the copy.
-const TAKE: &str = r#"set -eu
+const SNAPSHOT_SCRIPT: &str = r#"set -eu
 unit=$1 room=$2 from=$3 user=$4 group=$5 limit=$6 socket=$7 etcd=$8
 umask 077
 end() { systemctl stop "$unit.service" 2>/dev/null || :; systemctl reset-failed "$unit.service" 2>/dev/null || :; }
@@ -104,7 +104,7 @@ pub const DATABASE: &str = "member/snap/db";
 
 /// What of a cold copy the new cluster begins with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Needed {
+pub enum RequiredData {
     /// All of it.
     All,
     /// The database: a log that cannot be read keeps nobody from it.
@@ -114,53 +114,61 @@ pub enum Needed {
 }
 
 /// A copy of a stopped member's data that nothing touches again, beside it. Undo leaves it: it is what is left when all else fails.
-pub fn cold_copy(data_dir: &str, wal_dir: Option<&str>, token: &str, seconds: u32, needed: Needed) -> Part {
+pub fn cold_copy(
+    data_dir: &str,
+    wal_dir: Option<&str>,
+    token: &str,
+    seconds: u32,
+    required: RequiredData,
+) -> ReversibleActions {
     let copy = copy_path(data_dir, token);
-    let what = if needed == Needed::Database { DATABASE } else { "" };
-    let copying = [data_dir, wal_dir.unwrap_or(""), &copy, what];
+    let required_file = if required == RequiredData::Database { DATABASE } else { "" };
+    let args = [data_dir, wal_dir.unwrap_or(""), &copy, required_file];
     let limit = seconds.to_string();
-    let (argv, seconds) = match needed {
+    let (argv, seconds) = match required {
         // Its own end comes first, so that it can say so.
-        Needed::Nothing => (vec!["/bin/sh", "-c", COPY_OR_LEAVE, "sh", &limit, COPY], seconds.saturating_add(60)),
-        Needed::All | Needed::Database => (vec!["/bin/sh", "-c", COPY, "sh"], seconds),
+        RequiredData::Nothing => {
+            (vec!["/bin/sh", "-c", BEST_EFFORT_COPY_SCRIPT, "sh", &limit, COPY_SCRIPT], seconds.saturating_add(60))
+        }
+        RequiredData::All | RequiredData::Database => (vec!["/bin/sh", "-c", COPY_SCRIPT, "sh"], seconds),
     };
-    let run = Run::new(argv.into_iter().chain(copying));
-    Part::run_unless(run.within(seconds).as_job(), Condition::exists(&copy))
+    let run = Run::new(argv.into_iter().chain(args));
+    ReversibleActions::run_unless(run.with_timeout(seconds).as_job(), Condition::exists(&copy))
 }
 
 /// Brings a file of the same host to the name that a restore reads it by. One that is there is whole and may be read at this moment, by a
 /// restore that a console which died began: it is left alone.
-pub fn bring(path: &str, to: &str, seconds: u32) -> Action {
-    let run = Run::new(["/bin/sh", "-c", BRING, "sh", path, to]).within(seconds).as_job();
+pub fn copy_for_restore(path: &str, to: &str, seconds: u32) -> Action {
+    let run = Run::new(["/bin/sh", "-c", ATOMIC_COPY_SCRIPT, "sh", path, to]).with_timeout(seconds).as_job();
     Action::from(run).unless(Condition::exists(to))
 }
 
 /// An etcd that opens a copy of one member's data as a cluster of one, and is gone once it gave a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Throwaway<'a> {
+pub struct RecoveryEtcd<'a> {
     /// Whose data.
-    pub begin: Begin<'a>,
+    pub spec: RestoreSpec<'a>,
     /// Path of the installed etcd.
-    pub installed: &'a str,
+    pub installed_binary: &'a str,
     /// Which etcd; the installed one if none.
     pub release: Option<Release>,
     /// How long all of it may take.
-    pub seconds: u32,
+    pub timeout_seconds: u32,
 }
 
-impl Throwaway<'_> {
+impl RecoveryEtcd<'_> {
     /// Its directory, on the disk of the data.
-    pub fn room(&self) -> String {
-        format!("{}/.rescue-{}", self.begin.data_dir, self.begin.token)
+    pub fn scratch_dir(&self) -> String {
+        format!("{}/.rescue-{}", self.spec.data_dir, self.spec.token)
     }
 
     /// The snapshot that it leaves.
-    pub fn saved(&self) -> String {
-        format!("{}/saved.db", self.room())
+    pub fn snapshot_path(&self) -> String {
+        format!("{}/saved.db", self.scratch_dir())
     }
 
     fn unit(&self) -> String {
-        format!("quorate-rescue-{}", self.begin.token)
+        format!("quorate-rescue-{}", self.spec.token)
     }
 
     /// Its own configuration: the one place where a new cluster is forced.
@@ -171,17 +179,17 @@ impl Throwaway<'_> {
         let text = |value: &str| Some(value.to_owned());
         let peer = "http://127.0.0.1:2380";
         let settings = [
-            ("name", text(self.begin.name)),
-            ("data-dir", text(&format!("{}/data", self.room()))),
+            ("name", text(self.spec.name)),
+            ("data-dir", text(&format!("{}/data", self.scratch_dir()))),
             ("listen-client-urls", text(SOCKET)),
             ("advertise-client-urls", text(SOCKET)),
             ("listen-peer-urls", text(peer)),
             ("initial-advertise-peer-urls", text(peer)),
-            ("initial-cluster", text(&format!("{}={peer}", self.begin.name))),
+            ("initial-cluster", text(&format!("{}={peer}", self.spec.name))),
             ("log-level", text("warn")),
         ];
         let conf =
-            MemberConfig::of_yaml("# Temporary etcd that opens a copy of this member's data.\n").with(&settings)?;
+            MemberConfig::from_yaml("# Temporary etcd that opens a copy of this member's data.\n").with(&settings)?;
         Ok(format!("{}force-new-cluster: true\nquota-backend-bytes: -1\n", conf.main_file().text))
     }
 
@@ -189,12 +197,12 @@ impl Throwaway<'_> {
     ///
     /// # Errors
     /// In words; a fault of this code.
-    pub fn take(&self) -> Result<Part, String> {
-        let (room, conf) = (self.room(), self.conf()?);
-        let (user, group) = self.begin.owner.split_once(':').unwrap_or((self.begin.owner, self.begin.owner));
-        let archive = format!("{room}/etcd.tar.gz");
+    pub fn save_snapshot(&self) -> Result<ReversibleActions, String> {
+        let (scratch_dir, conf) = (self.scratch_dir(), self.conf()?);
+        let (user, group) = self.spec.owner.split_once(':').unwrap_or((self.spec.owner, self.spec.owner));
+        let archive = format!("{scratch_dir}/etcd.tar.gz");
         let mut actions: Vec<Action> =
-            vec![Run::new(["install", "-d", "-o", user, "-g", group, "-m", "0700", &room]).into()];
+            vec![Run::new(["install", "-d", "-o", user, "-g", group, "-m", "0700", &scratch_dir]).into()];
         if let Some(release) = &self.release {
             let push = Effect::PushArchive {
                 version: release.version,
@@ -206,23 +214,39 @@ impl Throwaway<'_> {
             actions.push(push.into());
             actions.push(super::files::verify(&archive, &release.sha256).into());
         }
-        let (owner, group_of) = (user.to_owned(), group.to_owned());
-        let path = format!("{room}/etcd.conf");
-        actions.push(Effect::PutFile { path, owner, group: group_of, mode: 0o600, content: conf, before: None }.into());
-        let copy = copy_path(self.begin.data_dir, self.begin.token);
-        let limit = self.seconds.to_string();
-        let run =
-            ["/bin/sh", "-c", TAKE, "sh", &self.unit(), &room, &copy, user, group, &limit, SOCKET, self.installed];
-        actions.push(Run::new(run).within(self.seconds.saturating_add(60)).as_job().into());
-        Ok(Part { actions, undo: self.end() })
+        let (owner, file_group) = (user.to_owned(), group.to_owned());
+        let path = format!("{scratch_dir}/etcd.conf");
+        actions
+            .push(Effect::PutFile { path, owner, group: file_group, mode: 0o600, content: conf, before: None }.into());
+        let copy = copy_path(self.spec.data_dir, self.spec.token);
+        let limit = self.timeout_seconds.to_string();
+        let run = [
+            "/bin/sh",
+            "-c",
+            SNAPSHOT_SCRIPT,
+            "sh",
+            &self.unit(),
+            &scratch_dir,
+            &copy,
+            user,
+            group,
+            &limit,
+            SOCKET,
+            self.installed_binary,
+        ];
+        actions.push(Run::new(run).with_timeout(self.timeout_seconds.saturating_add(60)).as_job().into());
+        Ok(ReversibleActions { actions, undo: self.clean_up() })
     }
 
     /// It is not there any more, whatever became of it.
-    pub fn end(&self) -> Vec<Action> {
+    pub fn clean_up(&self) -> Vec<Action> {
         vec![
             // 5: there is no such unit.
-            Run::new(["systemctl", "stop", &format!("{}.service", self.unit())]).also_ok(5).within(120).into(),
-            Run::new(["rm", "-rf", &self.room()]).within(120).into(),
+            Run::new(["systemctl", "stop", &format!("{}.service", self.unit())])
+                .allow_status(5)
+                .with_timeout(120)
+                .into(),
+            Run::new(["rm", "-rf", &self.scratch_dir()]).with_timeout(120).into(),
         ]
     }
 }
@@ -231,8 +255,8 @@ impl Throwaway<'_> {
 pub(crate) mod tests {
     use super::*;
 
-    pub(crate) fn begin() -> Begin<'static> {
-        Begin {
+    pub(crate) fn spec() -> RestoreSpec<'static> {
+        RestoreSpec {
             data_dir: "/var/lib/etcd",
             wal_dir: None,
             owner: "etcd:etcd",
@@ -246,19 +270,20 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_new_cluster_is_forced_in_one_file_only_and_on_a_copy() {
-        let throwaway = Throwaway { begin: begin(), installed: "/usr/bin/etcd", release: None, seconds: 120 };
-        let part = throwaway.take().expect("a part");
+    fn force_new_cluster_is_set_in_one_file_and_only_for_a_copy() {
+        let temp_etcd =
+            RecoveryEtcd { spec: spec(), installed_binary: "/usr/bin/etcd", release: None, timeout_seconds: 120 };
+        let work = temp_etcd.save_snapshot().expect("a part");
         let forced = |action: &&Action| serde_json::to_string(action).expect("json").contains("force-new-cluster");
-        let files: Vec<&Action> = part.actions.iter().filter(forced).collect();
+        let files: Vec<&Action> = work.actions.iter().filter(forced).collect();
         let [Action { effect: Effect::PutFile { path, content, mode, .. }, .. }] = files.as_slice() else {
             panic!("one file: {files:?}")
         };
         assert_eq!((path.as_str(), *mode), ("/var/lib/etcd/.rescue-tok/etcd.conf", 0o600));
         assert!(content.contains("data-dir: '/var/lib/etcd/.rescue-tok/data'"), "{content}");
         assert!(content.contains("listen-client-urls: 'unix://throwaway:1'"), "{content}");
-        let scripts = part.actions.iter().filter_map(|action| match &action.effect {
-            Effect::Run(run) if run.argv.iter().any(|word| word.contains("systemd-run")) => Some(run.argv.join(" ")),
+        let scripts = work.actions.iter().filter_map(|action| match &action.effect {
+            Effect::Run(run) if run.argv.iter().any(|arg| arg.contains("systemd-run")) => Some(run.argv.join(" ")),
             _ => None,
         });
         let scripts: Vec<String> = scripts.collect();
@@ -267,8 +292,8 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn every_script_is_valid_shell_and_the_copy_is_whole_before_it_has_its_name() {
-        for script in [COPY, COPY_OR_LEAVE, BRING, TAKE] {
+    fn scripts_are_valid_shell_and_cold_copy_includes_the_wal() {
+        for script in [COPY_SCRIPT, BEST_EFFORT_COPY_SCRIPT, ATOMIC_COPY_SCRIPT, SNAPSHOT_SCRIPT] {
             let check = std::process::Command::new("sh").args(["-n", "-c", script]).status().expect("sh runs");
             assert!(check.success(), "{script}");
         }
@@ -278,26 +303,26 @@ pub(crate) mod tests {
         std::fs::create_dir_all(path("wal")).expect("made");
         std::fs::write(path("data/member/snap/db"), "db").expect("written");
         std::fs::write(path("wal/0.wal"), "log").expect("written");
-        let part = cold_copy(&path("data"), Some(&path("wal")), "tok", 60, Needed::All);
-        let Effect::Run(run) = &part.actions[0].effect else { panic!("a command") };
-        let ended = std::process::Command::new(&run.argv[0]).args(&run.argv[1..]).status().expect("runs");
-        assert!(ended.success() && run.job && part.undo.is_empty());
+        let work = cold_copy(&path("data"), Some(&path("wal")), "tok", 60, RequiredData::All);
+        let Effect::Run(run) = &work.actions[0].effect else { panic!("a command") };
+        let status = std::process::Command::new(&run.argv[0]).args(&run.argv[1..]).status().expect("runs");
+        assert!(status.success() && run.job && work.undo.is_empty());
         assert_eq!(std::fs::read_to_string(path("data/copy-tok/member/snap/db")).expect("copied"), "db");
         assert_eq!(std::fs::read_to_string(path("data/copy-tok/wal/0.wal")).expect("copied"), "log");
         assert_eq!(std::fs::read_to_string(path("data/member/snap/db")).expect("there"), "db", "only read");
     }
 
     #[test]
-    fn a_log_that_is_linked_to_another_disk_is_copied_and_not_shared() {
+    fn symlinked_wal_is_copied_instead_of_shared() {
         let dir = tempfile::tempdir().expect("a directory");
         let disk = dir.path().join("disk");
-        for made in [dir.path().join("member/snap"), disk.clone()] {
-            std::fs::create_dir_all(made).expect("made");
+        for path in [dir.path().join("member/snap"), disk.clone()] {
+            std::fs::create_dir_all(path).expect("made");
         }
         std::fs::write(disk.join("0.wal"), "log").expect("written");
         std::os::unix::fs::symlink(&disk, dir.path().join("member/wal")).expect("linked");
         let data = dir.path().to_str().expect("text");
-        assert!(run(&cold_copy(data, None, "tok", 60, Needed::All).actions[0], "exec /bin/cp \"$@\"").0);
+        assert!(run(&cold_copy(data, None, "tok", 60, RequiredData::All).actions[0], "exec /bin/cp \"$@\"").0);
         let copied = dir.path().join("copy-tok/member/wal");
         assert!(!copied.is_symlink());
         assert_eq!(std::fs::read_to_string(copied.join("0.wal")).expect("copied"), "log");
@@ -311,37 +336,47 @@ pub(crate) mod tests {
         std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("a program");
         let path = format!("{}:{}", programs.path().display(), std::env::var("PATH").expect("a path"));
         let Effect::Run(run) = &action.effect else { panic!("a command") };
-        let ended = std::process::Command::new(&run.argv[0]).args(&run.argv[1..]).env("PATH", path).output();
-        let ended = ended.expect("runs");
-        (ended.status.success(), String::from_utf8_lossy(&ended.stdout).into_owned())
+        let output = std::process::Command::new(&run.argv[0]).args(&run.argv[1..]).env("PATH", path).output();
+        let output = output.expect("runs");
+        (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     #[test]
-    fn a_bad_sector_stops_only_those_who_need_what_is_in_it() {
+    fn read_error_fails_the_copy_only_if_the_data_is_required() {
         // All but one file of the log is copied, as `cp` goes on after one that it cannot read.
-        let bad = "/bin/cp \"$@\" || exit\ncase \"$*\" in */member) echo 'Input/output error' >&2; exit 1 ;; esac";
-        for (needed, goes_on, copied) in
-            [(Needed::All, false, false), (Needed::Database, true, true), (Needed::Nothing, true, false)]
-        {
+        let failing_cp =
+            "/bin/cp \"$@\" || exit\ncase \"$*\" in */member) echo 'Input/output error' >&2; exit 1 ;; esac";
+        for (required, should_succeed, copied) in [
+            (RequiredData::All, false, false),
+            (RequiredData::Database, true, true),
+            (RequiredData::Nothing, true, false),
+        ] {
             let dir = tempfile::tempdir().expect("a directory");
             let data = dir.path().to_str().expect("text");
             std::fs::create_dir_all(dir.path().join("member/snap")).expect("made");
             std::fs::write(dir.path().join("member/snap/db"), "db").expect("written");
-            let (ended, said) = run(&cold_copy(data, None, "tok", 60, needed).actions[0], bad);
-            assert_eq!((ended, dir.path().join("copy-tok/member/snap/db").exists()), (goes_on, copied), "{needed:?}");
-            let left = dir.path().join("copy-tok.part").exists();
-            assert!(needed != Needed::Nothing || (!left && said.contains("stays in place")), "{said}");
+            let (succeeded, output) = run(&cold_copy(data, None, "tok", 60, required).actions[0], failing_cp);
+            assert_eq!(
+                (succeeded, dir.path().join("copy-tok/member/snap/db").exists()),
+                (should_succeed, copied),
+                "{required:?}"
+            );
+            let partial_remains = dir.path().join("copy-tok.part").exists();
+            assert!(
+                required != RequiredData::Nothing || (!partial_remains && output.contains("stays in place")),
+                "{output}"
+            );
             assert!(dir.path().join("member/snap/db").exists());
         }
     }
 
     #[test]
-    fn where_nothing_beside_the_data_may_be_executed_the_installed_etcd_opens_the_copy() {
+    fn uses_the_installed_etcd_on_a_noexec_disk() {
         use std::os::unix::fs::{MetadataExt, PermissionsExt};
         let dir = tempfile::tempdir().expect("a directory");
         let path = |name: &str| dir.path().join(name).to_str().expect("text").to_owned();
-        for made in ["room", "copy/member", "bin", "release/etcd"] {
-            std::fs::create_dir_all(path(made)).expect("made");
+        for name in ["room", "copy/member", "bin", "release/etcd"] {
+            std::fs::create_dir_all(path(name)).expect("made");
         }
         let program = |name: &str, text: &str| {
             std::fs::write(path(name), format!("#!/bin/sh\n{text}\n")).expect("written");
@@ -356,24 +391,38 @@ pub(crate) mod tests {
         let (release, archive) = (path("release"), path("room/etcd.tar.gz"));
         let pack = ["--create", "--gzip", "--file", &archive, "--directory", &release, "etcd"];
         assert!(std::process::Command::new("tar").args(pack).status().expect("tar runs").success());
-        let own = std::fs::metadata(dir.path()).expect("there");
-        let (room, copy, user, group) = (path("room"), path("copy"), own.uid().to_string(), own.gid().to_string());
-        let ended = std::process::Command::new("sh")
-            .args(["-c", TAKE, "sh", "unit", &room, &copy, &user, &group, "60", SOCKET, &path("bin/etcd")])
+        let metadata = std::fs::metadata(dir.path()).expect("there");
+        let (scratch_dir, copy, user, group) =
+            (path("room"), path("copy"), metadata.uid().to_string(), metadata.gid().to_string());
+        let output = std::process::Command::new("sh")
+            .args([
+                "-c",
+                SNAPSHOT_SCRIPT,
+                "sh",
+                "unit",
+                &scratch_dir,
+                &copy,
+                &user,
+                &group,
+                "60",
+                SOCKET,
+                &path("bin/etcd"),
+            ])
             .env("PATH", format!("{}:{}", path("bin"), std::env::var("PATH").expect("a path")))
             .output()
             .expect("sh runs");
-        let (said, installed) = (String::from_utf8_lossy(&ended.stdout), format!("-- {} --config", path("bin/etcd")));
-        assert!(ended.status.success() && said.contains(&installed), "{ended:?}");
+        let (stdout, installed) =
+            (String::from_utf8_lossy(&output.stdout), format!("-- {} --config", path("bin/etcd")));
+        assert!(output.status.success() && stdout.contains(&installed), "{output:?}");
         assert_eq!(std::fs::read_to_string(path("room/saved.db")).expect("saved"), "saved\n");
     }
 
     #[test]
-    fn a_database_has_its_name_once_it_is_whole_and_is_never_written_again() {
+    fn database_copy_is_atomic_and_never_overwritten() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = |name: &str| dir.path().join(name).to_str().expect("text").to_owned();
         std::fs::write(path("saved.db"), "whole").expect("written");
-        let action = bring(&path("saved.db"), &path("ready.db"), 60);
+        let action = copy_for_restore(&path("saved.db"), &path("ready.db"), 60);
         assert_eq!(action.unless, Some(Condition::exists(&path("ready.db"))), "a restore may read it");
         assert!(
             matches!(&action.effect, Effect::Run(run) if run.job),

@@ -1,13 +1,13 @@
 //! Takes a member off its host. Nothing is deleted: the data moves aside within the data directory, which can be a mount point.
 
 use super::{
-    Part,
+    ReversibleActions,
     restore::{self, STOP_SECONDS},
 };
 use crate::effect::{Action, Condition, Run};
 
 /// $1 from, $2 to. `aside-*` holds the WAL from before a restore.
-const MOVE_WAL: &str = r#"for f in "$1"/*.wal "$1"/*.tmp "$1"/*.broken "$1"/aside-*; do [ ! -e "$f" ] || { mkdir -p -- "$2" && mv -t "$2" -- "$f"; } || exit; done"#;
+const MOVE_WAL_SCRIPT: &str = r#"for f in "$1"/*.wal "$1"/*.tmp "$1"/*.broken "$1"/aside-*; do [ ! -e "$f" ] || { mkdir -p -- "$2" && mv -t "$2" -- "$f"; } || exit; done"#;
 
 /// A member that must not run again.
 pub struct Retirement<'a> {
@@ -23,19 +23,19 @@ pub struct Retirement<'a> {
 
 impl Retirement<'_> {
     /// Disables and stops the unit, and moves the data aside. There is no undo.
-    pub fn part(&self) -> Part {
+    pub fn actions(&self) -> ReversibleActions {
         let mut actions = vec![
             Action::from(Run::new(["systemctl", "disable", self.unit])).unless(no_unit(self.unit)),
             restore::stop_unit(self.unit, STOP_SECONDS).unless(no_unit(self.unit)),
             self.reset_failed(),
         ];
-        actions.extend(self.aside().actions);
-        Part { actions, undo: Vec::new() }
+        actions.extend(self.move_aside().actions);
+        ReversibleActions { actions, undo: Vec::new() }
     }
 
     /// Moves the data back, and enables and starts the unit.
     pub fn undo(&self) -> Vec<Action> {
-        let mut actions = self.aside().undo;
+        let mut actions = self.move_aside().undo;
         actions.extend([
             self.reset_failed(),
             Action::from(Run::new(["systemctl", "enable", self.unit])).unless(no_unit(self.unit)),
@@ -46,24 +46,24 @@ impl Retirement<'_> {
     }
 
     /// The short form of [`Self::part`], for an operator to type.
-    pub fn manual(&self) -> Vec<Action> {
-        [vec![Run::new(["systemctl", "disable", "--now", self.unit]).into()], self.aside().actions].concat()
+    pub fn manual_actions(&self) -> Vec<Action> {
+        [vec![Run::new(["systemctl", "disable", "--now", self.unit]).into()], self.move_aside().actions].concat()
     }
 
-    fn aside(&self) -> Part {
+    fn move_aside(&self) -> ReversibleActions {
         let Self { data_dir, token, .. } = self;
-        let data = restore::moved(&format!("{data_dir}/member"), &format!("{data_dir}/aside-{token}"), "member");
+        let data = restore::move_into(&format!("{data_dir}/member"), &format!("{data_dir}/aside-{token}"), "member");
         let Some(wal) = self.wal_dir.map(|dir| dir.trim_end_matches('/')) else { return data };
         // Next to the WAL directory, because a new member deletes that directory when it starts.
         let aside = format!("{wal}.aside-{token}");
-        let files = |from: &str, to: &str| {
-            vec![Action::from(Run::new(["/bin/sh", "-c", MOVE_WAL, "sh", from, to]).within(120))]
+        let move_files = |from: &str, to: &str| {
+            vec![Action::from(Run::new(["/bin/sh", "-c", MOVE_WAL_SCRIPT, "sh", from, to]).with_timeout(120))]
         };
-        data.then(Part { actions: files(wal, &aside), undo: files(&aside, wal) })
+        data.then(ReversibleActions { actions: move_files(wal, &aside), undo: move_files(&aside, wal) })
     }
 
     fn reset_failed(&self) -> Action {
-        Run::new(["systemctl", "reset-failed", self.unit]).also_ok(1).into()
+        Run::new(["systemctl", "reset-failed", self.unit]).allow_status(1).into()
     }
 }
 

@@ -1,42 +1,42 @@
 //! The systemd unit. Invariant: members of a new cluster are started without waiting for each other (`Type=notify`
 //! blocks until there is quorum; lab README, finding 1), and `reset-failed` comes before every start.
 
-use super::{Part, retire::no_unit};
+use super::{ReversibleActions, retire::no_unit};
 use crate::effect::{Action, Condition, Effect, Run};
-use quorate_domain::cluster::GUIDES_UNIT;
+use quorate_domain::cluster::DEFAULT_UNIT;
 
 /// The guide's unit.
-pub const UNIT: &str = GUIDES_UNIT;
+pub const UNIT: &str = DEFAULT_UNIT;
 
 /// Around `files` of the unit: systemd reads them once they are written, and again once undo has put the old ones back.
-pub fn reload_around(files: Part) -> Part {
+pub fn with_daemon_reload(files: ReversibleActions) -> ReversibleActions {
     let reload = || Action::from(Run::new(["systemctl", "daemon-reload"]));
-    let mut part = files;
-    part.actions.push(reload());
-    part.undo.push(reload());
-    part
+    let mut work = files;
+    work.actions.push(reload());
+    work.undo.push(reload());
+    work
 }
 
 /// Enables and starts the unit without waiting for it; undo stops it and disables it unless it was enabled before.
-pub fn enable_and_start(unit: &str, was_enabled: bool) -> Part {
+pub fn enable_and_start(unit: &str, was_enabled: bool) -> ReversibleActions {
     let stop: &[&str] =
         if was_enabled { &["systemctl", "stop", unit] } else { &["systemctl", "disable", "--now", unit] };
-    Part {
+    ReversibleActions {
         actions: vec![
-            Run::new(["systemctl", "reset-failed", unit]).also_ok(1).into(),
+            Run::new(["systemctl", "reset-failed", unit]).allow_status(1).into(),
             // Without a reload: the unit was loaded after its files were written, and the link matters at boot only.
             Run::new(["systemctl", "enable", "--no-reload", unit]).into(),
             Run::new(["systemctl", "start", "--no-block", unit]).into(),
         ],
-        undo: stopped(unit, stop),
+        undo: stop_actions(unit, stop),
     }
 }
 
 /// Starts the unit without waiting for it, unless it is starting or up already; whoever enabled it takes it back.
-pub fn start() -> Part {
-    Part {
+pub fn start() -> ReversibleActions {
+    ReversibleActions {
         actions: vec![
-            Run::new(["systemctl", "reset-failed", UNIT]).also_ok(1).into(),
+            Run::new(["systemctl", "reset-failed", UNIT]).allow_status(1).into(),
             Run::new(["systemctl", "start", "--no-block", UNIT]).into(),
         ],
         undo: Vec::new(),
@@ -44,9 +44,9 @@ pub fn start() -> Part {
 }
 
 /// Waits until systemd calls the unit active, which etcd does once it serves.
-pub fn wait_active(deadline_seconds: u32) -> Part {
+pub fn wait_active(deadline_seconds: u32) -> ReversibleActions {
     let condition = Condition::succeeds(["systemctl", "is-active", "--quiet", UNIT]);
-    Part { actions: vec![Effect::Wait { condition, deadline_seconds }.into()], undo: Vec::new() }
+    ReversibleActions { actions: vec![Effect::Wait { condition, deadline_seconds }.into()], undo: Vec::new() }
 }
 
 /// What to print when the unit does not come up.
@@ -55,15 +55,15 @@ pub fn journal(unit: &str) -> Run {
 }
 
 /// Stops the unit by `stop`, if there is one. A stop that failed must not go on to set member/ aside under a running etcd.
-fn stopped(unit: &str, stop: &[&str]) -> Vec<Action> {
+fn stop_actions(unit: &str, stop: &[&str]) -> Vec<Action> {
     vec![
-        Action::from(Run::new(stop.iter().copied()).within(120)).unless(no_unit(unit)),
-        Run::new(["systemctl", "reset-failed", unit]).also_ok(1).into(),
+        Action::from(Run::new(stop.iter().copied()).with_timeout(120)).unless(no_unit(unit)),
+        Run::new(["systemctl", "reset-failed", unit]).allow_status(1).into(),
     ]
 }
 
 /// Moves `member/` of a stopped etcd aside within the data directory (which may be a mount point); never deletes it.
-fn member_aside(data_dir: &str, token: &str) -> Vec<Action> {
+fn move_member_aside(data_dir: &str, token: &str) -> Vec<Action> {
     let member = format!("{data_dir}/member");
     let aside = format!("{data_dir}/aside-{token}");
     vec![
@@ -74,6 +74,6 @@ fn member_aside(data_dir: &str, token: &str) -> Vec<Action> {
 }
 
 /// At undo, moves `member/` aside.
-pub fn set_member_aside(data_dir: &str, token: &str) -> Part {
-    Part { actions: Vec::new(), undo: member_aside(data_dir, token) }
+pub fn set_aside_on_rollback(data_dir: &str, token: &str) -> ReversibleActions {
+    ReversibleActions { actions: Vec::new(), undo: move_member_aside(data_dir, token) }
 }

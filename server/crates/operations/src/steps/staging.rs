@@ -2,42 +2,42 @@
 //! replaces hard links. That is atomic and needs no free space, in either direction.
 
 use super::{
-    Part,
+    ReversibleActions,
     binaries::{self, NAMES, Release},
     packages,
 };
 use crate::effect::{Action, Condition, Effect, Run};
 use quorate_domain::{
-    packages::{PackageManager, Pinned},
+    packages::{PackageManager, PinnedPackage},
     version::Version,
 };
 
 /// Links etcd `$1` and the tools next to it into the directory `$2`.
-const KEEP: &str = r#"set -eu; mkdir -p "$2"; ln -PfT "$1" "$2/etcd"
+const BACKUP_SCRIPT: &str = r#"set -eu; mkdir -p "$2"; ln -PfT "$1" "$2/etcd"
 for name in etcdctl etcdutl; do [ ! -e "${1%/*}/$name" ] || ln -PfT "${1%/*}/$name" "$2/$name"; done; sync "$2""#;
 
 /// The reverse of `KEEP`. A kept symbolic link can be dangling in `$2`.
-const ACTIVATE: &str = r#"set -eu
+const ACTIVATE_SCRIPT: &str = r#"set -eu
 for name in etcdctl etcdutl; do [ ! -e "$2/$name" ] && [ ! -L "$2/$name" ] || ln -PfT "$2/$name" "${1%/*}/$name"; done
 ln -PfT "$2/etcd" "$1"; ! command -v restorecon >/dev/null || restorecon "$1"; sync "${1%/*}""#;
 
 /// Extracts the binaries of the packages in `$1/packages` to `$1`.
-const EXTRACT: &str = r#"set -eu; cd "$1"; mkdir -p root
+const EXTRACT_SCRIPT: &str = r#"set -eu; cd "$1"; mkdir -p root
 for file in packages/*; do
   case $file in *.deb) dpkg-deb --extract "$file" root ;; *) rpm2archive - <"$file" | tar -xz -C root ;; esac
 done
 mv root/usr/bin/etcd* .; rm -r root packages"#;
 
 /// Publishes the directory `$1` as `$2`.
-const PUBLISH: &str = r#"set -eu; chmod 0755 "$1"/*; sync "$1"/* "$1"; mv -T "$1" "$2"; sync "${2%/*}""#;
+const PUBLISH_SCRIPT: &str = r#"set -eu; chmod 0755 "$1"/*; sync "$1"/* "$1"; mv -T "$1" "$2"; sync "${2%/*}""#;
 
 /// The staging directory of one operation on one host.
-pub struct Stage {
+pub struct StagingDir {
     binary: String,
     root: String,
 }
 
-impl Stage {
+impl StagingDir {
     /// The staging directory for the etcd at the absolute path `binary`.
     pub fn new(binary: &str, token: &str) -> Self {
         let directory = binary.rsplit_once('/').map_or("", |(directory, _)| directory);
@@ -54,8 +54,11 @@ impl Stage {
     }
 
     /// Keeps the original binaries. The rollback removes the staging directory.
-    pub fn open(&self) -> Part {
-        Part { actions: vec![script(KEEP, &[&self.binary, &self.directory(None)]).into()], undo: vec![self.remove()] }
+    pub fn create(&self) -> ReversibleActions {
+        ReversibleActions {
+            actions: vec![script(BACKUP_SCRIPT, &[&self.binary, &self.directory(None)]).into()],
+            undo: vec![self.remove()],
+        }
     }
 
     /// Removes the staging directory.
@@ -74,49 +77,49 @@ impl Stage {
     }
 
     /// Stages an archive that the host downloads, or that the console uploads.
-    pub fn archive(&self, release: &Release, push: bool) -> Part {
+    pub fn archive(&self, release: &Release, push: bool) -> ReversibleActions {
         let (partial, stem) = (self.partial(release.version), release.version.archive_stem(release.arch));
         let (archive, options) = (release.archive(), ["--no-same-owner", "--strip-components=1"]);
         let extract = ["tar", "--extract", "--gzip", "--file", &archive, "--directory", &partial].into_iter();
         let extract = extract.chain(options).map(str::to_owned).chain(NAMES.map(|name| format!("{stem}/{name}")));
         (if push { binaries::push(release) } else { binaries::download(release) })
-            .then(Part::run(Run::new(["mkdir", "-p", &partial])))
-            .then(Part::run(Run::new(extract).within(120)))
-            .then(binaries::tidy(release))
+            .then(ReversibleActions::run(Run::new(["mkdir", "-p", &partial])))
+            .then(ReversibleActions::run(Run::new(extract).with_timeout(120)))
+            .then(binaries::remove_archive(release))
             .then(self.publish(release.version))
     }
 
     /// Stages the binaries of packages. The packages are not installed, because their scripts would restart etcd.
-    pub fn packages(&self, manager: PackageManager, pins: &[Pinned], version: Version) -> Part {
+    pub fn packages(&self, manager: PackageManager, pins: &[PinnedPackage], version: Version) -> ReversibleActions {
         let partial = self.partial(version);
         let downloads = format!("{partial}/packages");
-        Part::run(Run::new(["mkdir", "-p", &downloads]))
-            .then(Part::run(packages::download(manager, pins, &downloads)))
-            .then(Part::run(script(EXTRACT, &[&partial])))
+        ReversibleActions::run(Run::new(["mkdir", "-p", &downloads]))
+            .then(ReversibleActions::run(packages::download(manager, pins, &downloads)))
+            .then(ReversibleActions::run(script(EXTRACT_SCRIPT, &[&partial])))
             .then(self.publish(version))
     }
 
-    fn publish(&self, version: Version) -> Part {
+    fn publish(&self, version: Version) -> ReversibleActions {
         let partial = self.partial(version);
-        let runs = Effect::Guard {
-            condition: binaries::in_place(version, &partial),
+        let version_guard = Effect::Guard {
+            condition: binaries::is_installed(version, &partial),
             otherwise: format!(
                 "the new binary does not run on this host, or is not etcd {version}. Roll back and choose another \
                  source"
             ),
         };
-        let publish = script(PUBLISH, &[&partial, &self.directory(Some(version))]);
-        Part { actions: vec![runs.into(), publish.into()], undo: Vec::new() }
+        let publish = script(PUBLISH_SCRIPT, &[&partial, &self.directory(Some(version))]);
+        ReversibleActions { actions: vec![version_guard.into(), publish.into()], undo: Vec::new() }
     }
 
     /// Installs the binaries of a staged release, or the original binaries for `None`. A running etcd is not affected.
     pub fn activate(&self, version: Option<Version>) -> Action {
-        script(ACTIVATE, &[&self.binary, &self.directory(version)]).into()
+        script(ACTIVATE_SCRIPT, &[&self.binary, &self.directory(version)]).into()
     }
 }
 
 fn script(text: &str, arguments: &[&str]) -> Run {
-    Run::new([&["/bin/sh", "-c", text, "sh"], arguments].concat()).within(120)
+    Run::new([&["/bin/sh", "-c", text, "sh"], arguments].concat()).with_timeout(120)
 }
 
 #[cfg(test)]
@@ -130,14 +133,14 @@ mod tests {
     }
 
     #[test]
-    fn activation_can_be_repeated_and_the_rollback_restores_a_symbolic_link() {
+    fn activation_is_idempotent_and_rollback_restores_a_symlink() {
         let temporary = tempfile::tempdir().expect("a directory");
         let path = |name: &str| temporary.path().join(name);
         fs::write(path("etcd-old"), "old").expect("written");
         fs::write(path("etcdctl"), "old").expect("written");
         symlink("etcd-old", path("etcd")).expect("linked");
-        let (stage, new) = (Stage::new(&path("etcd").to_string_lossy(), "tok"), Some(Version::new(3, 6, 17)));
-        run(&stage.open().actions[0]);
+        let (stage, new) = (StagingDir::new(&path("etcd").to_string_lossy(), "tok"), Some(Version::new(3, 6, 17)));
+        run(&stage.create().actions[0]);
         fs::create_dir(stage.directory(new)).expect("created");
         for name in NAMES {
             fs::write(format!("{}/{name}", stage.directory(new)), "new").expect("written");

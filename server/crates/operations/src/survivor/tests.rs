@@ -2,11 +2,11 @@
 
 use super::{read, wal};
 use async_trait::async_trait;
-use quorate_bolt::{self as bolt, Parts};
-use quorate_domain::snapshots::{LogEnd, Remains};
+use quorate_bolt::{self as bolt, ReadAt};
+use quorate_domain::snapshots::{SurvivingData, WalState};
 use quorate_etcd::etcd_client;
 use quorate_testkit::{
-    etcd::{CALL, EtcdCluster, PATIENCE},
+    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
     until::until_some,
 };
 use std::{
@@ -15,16 +15,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-struct Local(PathBuf);
+struct LocalFile(PathBuf);
 
 #[async_trait]
-impl Parts for Local {
-    async fn part(&self, offset: u64, bytes: usize) -> Result<Vec<u8>, String> {
+impl ReadAt for LocalFile {
+    async fn read_at(&self, offset: u64, len: usize) -> Result<Vec<u8>, String> {
         let mut file = fs::File::open(&self.0).map_err(|error| error.to_string())?;
         file.seek(SeekFrom::Start(offset)).map_err(|error| error.to_string())?;
-        let mut part = Vec::new();
-        file.take(bytes as u64).read_to_end(&mut part).map_err(|error| error.to_string())?;
-        Ok(part)
+        let mut buffer = Vec::new();
+        file.take(len as u64).read_to_end(&mut buffer).map_err(|error| error.to_string())?;
+        Ok(buffer)
     }
 }
 
@@ -33,81 +33,81 @@ fn newest_segment(data: &Path) -> PathBuf {
     files.filter(|path| path.extension().is_some_and(|end| end == "wal")).max().expect("a segment")
 }
 
-async fn log_of(path: &Path) -> wal::Said {
-    read::segment(&Local(path.to_owned())).await.expect("read")
+async fn read_wal(path: &Path) -> wal::WalSummary {
+    read::read_segment(&LocalFile(path.to_owned())).await.expect("read")
 }
 
-async fn remains(data: &Path) -> Remains {
-    let log = log_of(&newest_segment(data)).await;
-    let database = bolt::said(&Local(data.join("member/snap/db"))).await;
-    read::put_together(log, database, 0, 0)
+async fn read_data_dir(data: &Path) -> SurvivingData {
+    let log = read_wal(&newest_segment(data)).await;
+    let database = bolt::read_metadata(&LocalFile(data.join("member/snap/db"))).await;
+    read::surviving_data(log, database, 0, 0)
 }
 
-async fn write(cluster: &EtcdCluster, keys: usize, bytes: usize) {
+async fn write_keys(cluster: &EtcdCluster, keys: usize, bytes: usize) {
     for i in 0..keys {
         let (key, value) = (format!("key/{i:05}"), vec![b'x'; bytes]);
         let put = async |mut etcd: etcd_client::Client| Ok(etcd.put(key.clone(), value.clone(), None).await?);
-        cluster.client(0).call(CALL, &put).await.expect("written");
+        cluster.client(0).call(CALL_TIMEOUT, &put).await.expect("written");
     }
 }
 
 #[tokio::test]
-async fn a_live_and_a_killed_members_directory_say_what_it_said_itself() {
+async fn data_dir_of_a_live_or_killed_member_matches_its_status() {
     for version in ["3.5.16", "3.5.30", "3.4.23"] {
         let mut cluster = EtcdCluster::start_version(version, 1).await;
-        write(&cluster, 120, 2000).await;
-        let said = cluster.status(0).await.expect("status");
-        let (status, number) = (said.status, format!("{:x}", said.cluster_id));
+        write_keys(&cluster, 120, 2000).await;
+        let response = cluster.status(0).await.expect("status");
+        let (status, cluster_id) = (response.status, format!("{:x}", response.cluster_id));
         let data = cluster.member(0).data_dir();
         // etcd writes its database ten times a second. It answers a write before it updates the applied index, so the
         // commit index is compared.
-        let live = until_some(PATIENCE, "the database has the log", async || {
-            let seen = remains(&data).await;
-            (seen.consistent_index == Some(status.raft_index)).then_some(seen)
+        let live = until_some(SETTLE_TIMEOUT, "the database has the log", async || {
+            let current = read_data_dir(&data).await;
+            (current.consistent_index == Some(status.raft_index)).then_some(current)
         })
         .await;
-        assert_eq!((live.revision, &live.etcd_cluster), (Some(status.revision), &number), "{version}");
-        assert!(live.opens(), "{version}: {live:?}");
-        write(&cluster, 30, 50).await;
+        assert_eq!((live.revision, &live.etcd_cluster), (Some(status.revision), &cluster_id), "{version}");
+        assert!(live.is_usable(), "{version}: {live:?}");
+        write_keys(&cluster, 30, 50).await;
         let status = cluster.status(0).await.expect("status").status;
         cluster.member_mut(0).kill();
-        let dead = remains(&data).await;
+        let dead = read_data_dir(&data).await;
         let last = dead.last.expect("an entry");
         assert_eq!((last.term, last.index), (status.raft_term, status.raft_index), "{version}");
         assert!(dead.commit <= Some(last.index) && dead.consistent_index <= Some(last.index), "{version}: {dead:?}");
         assert!(dead.revision <= Some(status.revision) && dead.revision >= live.revision, "{version}: {dead:?}");
-        assert_eq!(dead.log_end, LogEnd::Whole, "{version}");
+        assert_eq!(dead.log_end, WalState::Intact, "{version}");
     }
 }
 
 #[tokio::test]
-async fn a_log_that_is_cut_ends_earlier_and_one_with_a_flipped_bit_is_refused() {
+async fn truncated_wal_ends_earlier_and_a_flipped_bit_damages_it() {
     let mut cluster = EtcdCluster::start(1).await;
-    write(&cluster, 20, 300).await;
+    write_keys(&cluster, 20, 300).await;
     cluster.member_mut(0).kill();
     let segment = newest_segment(&cluster.member(0).data_dir());
-    let whole = log_of(&segment).await;
+    let intact = read_wal(&segment).await;
     let bytes = fs::read(&segment).expect("read");
     let written = bytes.iter().rposition(|byte| *byte != 0).expect("something") + 1;
     let copy = segment.with_extension("copy");
     let mut last = None;
     for end in (written - 900..written).step_by(100) {
         fs::write(&copy, &bytes[..end]).expect("written");
-        let said = log_of(&copy).await;
-        assert_ne!(said.end, LogEnd::Damaged, "cut at {end}: {said:?}");
-        assert!(said.last.is_some() && said.last >= last && said.last <= whole.last, "cut at {end}");
-        last = said.last;
+        let summary = read_wal(&copy).await;
+        assert_ne!(summary.end, WalState::Damaged, "cut at {end}: {summary:?}");
+        assert!(summary.last.is_some() && summary.last >= last && summary.last <= intact.last, "cut at {end}");
+        last = summary.last;
     }
     let mut flipped = bytes;
     flipped[written - 500] ^= 0x10;
     fs::write(&copy, &flipped).expect("written");
-    let said = log_of(&copy).await;
-    assert_eq!(said.end, LogEnd::Damaged, "{said:?}");
-    assert!(said.last < whole.last && said.problem.contains("etcd cannot open it"), "{said:?}");
+    let summary = read_wal(&copy).await;
+    assert_eq!(summary.end, WalState::Damaged, "{summary:?}");
+    assert!(summary.last < intact.last && summary.problem.contains("etcd cannot open it"), "{summary:?}");
 }
 
 #[tokio::test]
-async fn a_follower_that_was_cut_off_ranks_behind_and_a_database_that_is_none_says_so() {
+async fn stopped_follower_ranks_behind_and_a_corrupt_database_is_reported() {
     let mut cluster = EtcdCluster::start(3).await;
     let leader = cluster.leader_among(&[0, 1, 2]).await;
     let behind = (leader + 1) % 3;
@@ -116,8 +116,8 @@ async fn a_follower_that_was_cut_off_ranks_behind_and_a_database_that_is_none_sa
     for i in 0..3 {
         cluster.member_mut(i).kill();
     }
-    let of = async |i: usize| remains(&cluster.member(i).data_dir()).await;
-    let (first, second) = (of(leader).await, of(behind).await);
+    let data_of = async |i: usize| read_data_dir(&cluster.member(i).data_dir()).await;
+    let (first, second) = (data_of(leader).await, data_of(behind).await);
     assert!(first.last > second.last, "{first:?} {second:?}");
     let path = cluster.member(leader).data_dir().join("member/snap/db");
     let mut bytes = fs::read(&path).expect("read");
@@ -125,16 +125,16 @@ async fn a_follower_that_was_cut_off_ranks_behind_and_a_database_that_is_none_sa
         bytes[page + 20] ^= 1;
     }
     fs::write(&path, &bytes).expect("written");
-    let broken = of(leader).await;
-    assert!(!broken.db_problem.is_empty() && !broken.opens(), "{broken:?}");
+    let broken = data_of(leader).await;
+    assert!(!broken.db_problem.is_empty() && !broken.is_usable(), "{broken:?}");
     fs::write(&path, b"").expect("written");
-    assert!(!of(leader).await.db_problem.is_empty());
+    assert!(!data_of(leader).await.db_problem.is_empty());
 }
 
 async fn write_through(cluster: &EtcdCluster, member: usize) {
     for i in 0..10 {
         let key = format!("later/{i}");
         let put = async |mut etcd: etcd_client::Client| Ok(etcd.put(key.clone(), "v", None).await?);
-        cluster.client(member).call(CALL, &put).await.expect("written");
+        cluster.client(member).call(CALL_TIMEOUT, &put).await.expect("written");
     }
 }

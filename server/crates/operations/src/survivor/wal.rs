@@ -5,8 +5,8 @@
 
 use prost::Message;
 use quorate_domain::{
-    snapshots::{LogEnd, LogPosition},
-    wide::Wide,
+    json_u64::JsonU64,
+    snapshots::{LogPosition, WalState},
 };
 
 /// Preallocated space reads as zeros, and a frame is never empty.
@@ -14,9 +14,9 @@ const NO_FRAME: i64 = 0;
 /// What a frame's length is kept in; the rest of its eight bytes says how it is padded.
 const LENGTH_BITS: u32 = 56;
 /// A record that claims to be longer is none: etcd takes requests of some megabytes at most.
-const MOST: usize = 128 << 20;
+const MAX_RECORD_BYTES: usize = 128 << 20;
 /// What a disk writes at once.
-const SECTOR: u64 = 512;
+const SECTOR_BYTES: u64 = 512;
 
 /// `walpb.Record`.
 #[derive(Clone, PartialEq, Message)]
@@ -71,118 +71,121 @@ struct Snapshot {
 
 /// What a segment says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Said {
+pub struct WalSummary {
     /// The last entry, or the snapshot after which none came.
     pub last: Option<LogPosition>,
     /// What is known to be confirmed.
-    pub commit: Option<Wide>,
+    pub commit: Option<JsonU64>,
     /// etcd's number of the cluster; a restore gives another one.
-    pub cluster: Option<u64>,
+    pub cluster_id: Option<u64>,
     /// How it ends.
-    pub end: LogEnd,
+    pub end: WalState,
     /// What is wrong, in words; empty if nothing is.
     pub problem: String,
 }
 
 /// One segment as it comes.
 #[derive(Default)]
-pub struct Segment {
-    held: Vec<u8>,
+pub struct SegmentParser {
+    buffer: Vec<u8>,
     /// Where `held` begins in the file.
     offset: u64,
-    sum: u32,
-    begun: bool,
+    crc: u32,
+    has_initial_crc: bool,
     last: Option<LogPosition>,
     snapshot: Option<LogPosition>,
-    commit: Option<Wide>,
-    cluster: Option<u64>,
-    end: Option<(LogEnd, String)>,
+    commit: Option<JsonU64>,
+    cluster_id: Option<u64>,
+    end: Option<(WalState, String)>,
 }
 
-impl Segment {
+impl SegmentParser {
     /// Takes the next bytes; false once the rest need not be read.
     pub fn feed(&mut self, bytes: &[u8]) -> bool {
-        self.held.extend_from_slice(bytes);
+        self.buffer.extend_from_slice(bytes);
         let mut used = 0;
         while self.end.is_none()
-            && let Some(taken) = self.frame(used)
+            && let Some(frame_len) = self.read_frame(used)
         {
-            used += taken;
+            used += frame_len;
         }
-        self.held.drain(..used.min(self.held.len()));
+        self.buffer.drain(..used.min(self.buffer.len()));
         self.offset += used as u64;
         self.end.is_none()
     }
 
     /// Reads the frame at `from` of what is held; how long it is, or none while it has not come whole.
-    fn frame(&mut self, from: usize) -> Option<usize> {
-        let length: [u8; 8] = self.held.get(from..from + 8)?.try_into().ok()?;
+    fn read_frame(&mut self, from: usize) -> Option<usize> {
+        let length: [u8; 8] = self.buffer.get(from..from + 8)?.try_into().ok()?;
         let length = i64::from_le_bytes(length);
         if length == NO_FRAME {
-            self.end = Some((LogEnd::Whole, String::new()));
+            self.end = Some((WalState::Intact, String::new()));
             return None;
         }
         let pad = if length < 0 { (length.cast_unsigned() >> LENGTH_BITS) & 7 } else { 0 };
-        let bytes = usize::try_from(length.cast_unsigned() & ((1 << LENGTH_BITS) - 1)).unwrap_or(usize::MAX);
-        if bytes > MOST {
-            self.damaged(from, "a record with an invalid length");
+        let record_len = usize::try_from(length.cast_unsigned() & ((1 << LENGTH_BITS) - 1)).unwrap_or(usize::MAX);
+        if record_len > MAX_RECORD_BYTES {
+            self.mark_damaged(from, "a record with an invalid length");
             return None;
         }
-        let whole = 8 + bytes + usize::try_from(pad).unwrap_or_default();
-        self.held.get(from..from + whole)?;
-        let data = self.held.get(from + 8..from + 8 + bytes)?;
-        let taken = Record::decode(data).map_err(|_| "a malformed record").and_then(|record| self.take(&record));
-        match taken {
-            Ok(()) => Some(whole),
-            Err(_) if torn(self.offset + from as u64 + 8, self.held.get(from + 8..from + 8 + bytes)?) => {
-                self.end = Some((LogEnd::Cut, String::new()));
+        let frame_len = 8 + record_len + usize::try_from(pad).unwrap_or_default();
+        self.buffer.get(from..from + frame_len)?;
+        let data = self.buffer.get(from + 8..from + 8 + record_len)?;
+        let result =
+            Record::decode(data).map_err(|_| "a malformed record").and_then(|record| self.apply_record(&record));
+        match result {
+            Ok(()) => Some(frame_len),
+            Err(_)
+                if is_torn_write(self.offset + from as u64 + 8, self.buffer.get(from + 8..from + 8 + record_len)?) =>
+            {
+                self.end = Some((WalState::PartialRecord, String::new()));
                 None
             }
-            Err(why) => {
-                self.damaged(from, why);
+            Err(reason) => {
+                self.mark_damaged(from, reason);
                 None
             }
         }
     }
 
-    fn damaged(&mut self, from: usize, why: &str) {
+    fn mark_damaged(&mut self, from: usize, reason: &str) {
         let at = self.offset + from as u64;
-        self.end = Some((LogEnd::Damaged, format!("the WAL has {why} at byte {at}, so etcd cannot open it")));
+        self.end = Some((WalState::Damaged, format!("the WAL has {reason} at byte {at}, so etcd cannot open it")));
     }
 
-    fn take(&mut self, record: &Record) -> Result<(), &'static str> {
+    fn apply_record(&mut self, record: &Record) -> Result<(), &'static str> {
         if record.kind == CRC {
-            if self.begun && record.crc != self.sum {
+            if self.has_initial_crc && record.crc != self.crc {
                 return Err("a CRC mismatch");
             }
-            (self.sum, self.begun) = (record.crc, true);
+            (self.crc, self.has_initial_crc) = (record.crc, true);
             return Ok(());
         }
-        if !self.begun {
+        if !self.has_initial_crc {
             return Err("no initial CRC record");
         }
-        let sum = crc32c::crc32c_append(self.sum, &record.data);
-        if sum != record.crc {
+        let crc = crc32c::crc32c_append(self.crc, &record.data);
+        if crc != record.crc {
             return Err("a CRC mismatch");
         }
-        self.sum = sum;
-        let unread = |_| "a record that cannot be decoded";
+        self.crc = crc;
+        let decode_error = |_| "a record that cannot be decoded";
         let data = record.data.as_slice();
         match record.kind {
             ENTRY => {
-                let Entry { term, index } = Entry::decode(data).map_err(unread)?;
+                let Entry { term, index } = Entry::decode(data).map_err(decode_error)?;
                 // A later leader's entries take the place of those that were never confirmed.
-                self.last = Some(LogPosition { term: Wide(term), index: Wide(index) });
+                self.last = Some(LogPosition { term: JsonU64(term), index: JsonU64(index) });
             }
-            STATE => self.commit = Some(Wide(HardState::decode(data).map_err(unread)?.commit)),
+            STATE => self.commit = Some(JsonU64(HardState::decode(data).map_err(decode_error)?.commit)),
             SNAPSHOT => {
-                let Snapshot { index, term } = Snapshot::decode(data).map_err(unread)?;
-                self.snapshot = Some(LogPosition { term: Wide(term), index: Wide(index) });
+                let Snapshot { index, term } = Snapshot::decode(data).map_err(decode_error)?;
+                self.snapshot = Some(LogPosition { term: JsonU64(term), index: JsonU64(index) });
             }
             METADATA => {
                 // What it does not say is not needed for the rest.
-                let named = Metadata::decode(data).ok().map(|metadata| metadata.cluster);
-                self.cluster = named.filter(|cluster| *cluster > 0);
+                let cluster_id = Metadata::decode(data).ok().map(|metadata| metadata.cluster);
+                self.cluster_id = cluster_id.filter(|cluster| *cluster > 0);
             }
             _ => return Err("a record of an unknown type"),
         }
@@ -190,28 +193,28 @@ impl Segment {
     }
 
     /// What it said, now that the file ended or enough was read.
-    pub fn finish(self) -> Said {
-        let (end, problem) = self.end.unwrap_or_else(|| match (self.held.is_empty(), self.begun) {
-            (true, true) => (LogEnd::Whole, String::new()),
-            (_, false) if self.held.is_empty() => (LogEnd::Damaged, "the WAL is empty".into()),
-            _ => (LogEnd::Cut, String::new()),
+    pub fn finish(self) -> WalSummary {
+        let (end, problem) = self.end.unwrap_or_else(|| match (self.buffer.is_empty(), self.has_initial_crc) {
+            (true, true) => (WalState::Intact, String::new()),
+            (_, false) if self.buffer.is_empty() => (WalState::Damaged, "the WAL is empty".into()),
+            _ => (WalState::PartialRecord, String::new()),
         });
         // A snapshot that came from the leader is ahead of all entries.
         let last = match (self.last, self.snapshot) {
             (Some(last), Some(snapshot)) if snapshot.index > last.index => Some(snapshot),
-            (None, Some(snapshot)) if snapshot.index > Wide(0) => Some(snapshot),
+            (None, Some(snapshot)) if snapshot.index > JsonU64(0) => Some(snapshot),
             (last, _) => last,
         };
-        Said { last, commit: self.commit, cluster: self.cluster, end, problem }
+        WalSummary { last, commit: self.commit, cluster_id: self.cluster_id, end, problem }
     }
 }
 
 /// Whether a power cut can have left `data`, which begins at `offset` of its file: a sector of it was never written.
-fn torn(offset: u64, data: &[u8]) -> bool {
+fn is_torn_write(offset: u64, data: &[u8]) -> bool {
     let mut rest = data;
     let mut at = offset;
     while !rest.is_empty() {
-        let to_boundary = usize::try_from(SECTOR - at % SECTOR).unwrap_or(rest.len()).min(rest.len());
+        let to_boundary = usize::try_from(SECTOR_BYTES - at % SECTOR_BYTES).unwrap_or(rest.len()).min(rest.len());
         let (sector, after) = rest.split_at(to_boundary);
         if sector.iter().all(|byte| *byte == 0) {
             return true;
@@ -238,78 +241,78 @@ mod tests {
 
     /// A segment with these entries and a commit index.
     fn segment(entries: &[(u64, u64)], commit: u64) -> Vec<u8> {
-        let mut sum = 77;
-        let mut all = frame(&Record { kind: CRC, crc: sum, data: Vec::new() });
+        let mut crc = 77;
+        let mut bytes = frame(&Record { kind: CRC, crc: crc, data: Vec::new() });
         let mut add = |kind, data: Vec<u8>| {
-            sum = crc32c::crc32c_append(sum, &data);
-            all.extend(frame(&Record { kind, crc: sum, data }));
+            crc = crc32c::crc32c_append(crc, &data);
+            bytes.extend(frame(&Record { kind, crc: crc, data }));
         };
         add(METADATA, Metadata { cluster: 0xcafe }.encode_to_vec());
         for (term, index) in entries {
             add(ENTRY, Entry { term: *term, index: *index }.encode_to_vec());
         }
         add(STATE, HardState { term: 9, commit }.encode_to_vec());
-        all
+        bytes
     }
 
-    fn read(bytes: &[u8], step: usize) -> Said {
-        let mut segment = Segment::default();
-        for part in bytes.chunks(step) {
-            if !segment.feed(part) {
+    fn read(bytes: &[u8], chunk_size: usize) -> WalSummary {
+        let mut segment = SegmentParser::default();
+        for chunk in bytes.chunks(chunk_size) {
+            if !segment.feed(chunk) {
                 break;
             }
         }
         segment.finish()
     }
 
-    fn at(term: u64, index: u64) -> Option<LogPosition> {
-        Some(LogPosition { term: Wide(term), index: Wide(index) })
+    fn position(term: u64, index: u64) -> Option<LogPosition> {
+        Some(LogPosition { term: JsonU64(term), index: JsonU64(index) })
     }
 
     #[test]
-    fn the_last_entry_written_counts_and_zeros_end_it() {
+    fn wal_reports_the_last_entry_and_ends_at_zeros() {
         let mut bytes = segment(&[(2, 5), (2, 6), (3, 6)], 5);
         bytes.extend([0; 4096]);
-        for step in [1, 7, 8, 1000, 1 << 20] {
-            let said = read(&bytes, step);
+        for chunk_size in [1, 7, 8, 1000, 1 << 20] {
+            let summary = read(&bytes, chunk_size);
             assert_eq!(
-                (said.last, said.commit, said.cluster, said.end),
-                (at(3, 6), Some(Wide(5)), Some(0xcafe), LogEnd::Whole),
-                "in steps of {step}"
+                (summary.last, summary.commit, summary.cluster_id, summary.end),
+                (position(3, 6), Some(JsonU64(5)), Some(0xcafe), WalState::Intact),
+                "in steps of {chunk_size}"
             );
         }
     }
 
     #[test]
-    fn a_flipped_bit_is_damage_and_a_sector_of_zeros_a_power_cut() {
+    fn flipped_bit_is_damage_and_a_zeroed_sector_is_a_torn_write() {
         let good = segment(&[(2, 5)], 5);
         let mut flipped = good.clone();
         let last = flipped.len() - 12;
         flipped[last] ^= 1;
-        let said = read(&flipped, 100);
-        assert_eq!((said.end, said.last), (LogEnd::Damaged, at(2, 5)), "{said:?}");
-        assert!(said.problem.contains("cannot open"), "{}", said.problem);
+        let summary = read(&flipped, 100);
+        assert_eq!((summary.end, summary.last), (WalState::Damaged, position(2, 5)), "{summary:?}");
+        assert!(summary.problem.contains("cannot open"), "{}", summary.problem);
         let data = vec![7; 2000];
         let record = Record { kind: METADATA, crc: crc32c::crc32c_append(77, &data), data };
         let mut torn = [frame(&Record { kind: CRC, crc: 77, data: vec![] }), frame(&record)].concat();
         torn[1024..1536].fill(0);
-        assert_eq!(read(&torn, 100).end, LogEnd::Cut);
+        assert_eq!(read(&torn, 100).end, WalState::PartialRecord);
     }
 
     proptest! {
         #[test]
-        fn wherever_it_is_cut_what_came_before_counts(cut in 0_usize..400, step in 1_usize..50) {
+        fn truncated_wal_is_not_reported_as_damaged(cut in 0_usize..400, chunk_size in 1_usize..50) {
             let bytes = segment(&[(2, 5), (2, 6), (3, 7)], 6);
             let cut = cut.min(bytes.len());
-            let said = read(&bytes[..cut], step);
-            let whole = read(&bytes, step);
-            prop_assert!(said.last <= whole.last);
-            prop_assert!(said.end != LogEnd::Damaged || cut == 0, "{said:?}");
+            let summary = read(&bytes[..cut], chunk_size);
+            let intact = read(&bytes, chunk_size);
+            prop_assert!(summary.last <= intact.last);
+            prop_assert!(summary.end != WalState::Damaged || cut == 0, "{summary:?}");
         }
 
         #[test]
-        fn any_bytes_are_survived(bytes in prop::collection::vec(any::<u8>(), 0..600), step in 1_usize..50) {
-            let _ = read(&bytes, step);
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..600), chunk_size in 1_usize..50) {
+            let _ = read(&bytes, chunk_size);
         }
     }
 }

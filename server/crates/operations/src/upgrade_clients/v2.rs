@@ -1,11 +1,11 @@
 //! v2 data before an upgrade to 3.6, which does not start with keys in the v2 store or with v2 requests in the WAL.
 
-use super::{DEADLINE, unless_overridden, v2_files};
+use super::{DEADLINE, apply_override, v2_files};
 use crate::{
-    config::{Change, MemberConfig},
+    config::{MemberConfig, SettingChange},
     context::Planner,
     effect::{Action, Condition, Effect, Run},
-    membership::{self, PlanningContext, Seat},
+    membership::{self, ClusterMember, PlanningContext},
     plan::{Lane, Step},
     steps::{service, undo_dir},
 };
@@ -19,11 +19,11 @@ use std::collections::BTreeSet;
 
 /// The first 3.6 release with `--v2-deprecation=write-only-skip-check`.
 const FIRST_WITH_SKIP_CHECK: Version = Version::new(3, 6, 13);
-const NAMES_SHOWN: usize = 5;
+const MAX_NAMES_SHOWN: usize = 5;
 
 /// Runs `etcdutl check v2store` on a copy of the Raft snapshots, because it deletes and renames files in their directory.
 /// `$4` is a finding that is accepted.
-const CHECK: &str = r#"copy=$(mktemp -d) && trap 'rm -rf -- "$copy"' EXIT && mkdir -p "$copy/member/snap" || exit
+const CHECK_SCRIPT: &str = r#"copy=$(mktemp -d) && trap 'rm -rf -- "$copy"' EXIT && mkdir -p "$copy/member/snap" || exit
 cp -- "$2"/member/snap/*.snap "$copy/member/snap" 2>/dev/null
 found=$("$1" check v2store --data-dir "$copy" --wal-dir "$3" 2>&1) || printf '%s\n' "$found" | grep -qxF "Error: $4" ||
   { printf '%s\n' "$found" >&2; exit 1; }"#;
@@ -37,52 +37,63 @@ pub(crate) struct V2Data {
 }
 
 /// Inspects the v2 store if `path` leads from an earlier line into 3.6.
-pub(crate) async fn v2_data(planner: &Planner, scene: &PlanningContext, path: &[Version], overridden: bool) -> V2Data {
-    let first = path.iter().copied().find(|next| next.minor == 6 && scene.version().minor < 6);
-    let Some((first, seen)) = first.zip(scene.seen.as_ref().ok()) else { return V2Data::default() };
-    for member in seen.places.values() {
-        if let Ok(client) = planner.client(&scene.target(), member).await
+pub(crate) async fn v2_data(
+    planner: &Planner,
+    context: &PlanningContext,
+    path: &[Version],
+    overridden: bool,
+) -> V2Data {
+    let first = path.iter().copied().find(|next| next.minor == 6 && context.version().minor < 6);
+    let Some((first, observed)) = first.zip(context.observation.as_ref().ok()) else { return V2Data::default() };
+    for target in observed.targets.values() {
+        if let Ok(client) = planner.client(&context.target(), target).await
             && let Some(store) = client.v2_store(DEADLINE).await
         {
-            return judge(&store, first, overridden);
+            return evaluate(&store, first, overridden);
         }
     }
     // All members have the same store.
-    let readable =
-        scene.seats.iter().find_map(|seat| Some((seat, seat.connection.as_ref()?, seat.config.as_ref().ok()?)));
-    let Some((seat, host, config)) = readable else { return V2Data::default() };
-    match v2_files::read(host, &directories(seat, config)).await {
-        Ok(store) => judge(&store, first, overridden),
-        Err(why) => {
-            let answer = format!("cannot search the data directory for v2 keys: {why}");
+    let readable = context
+        .members
+        .iter()
+        .find_map(|member| Some((member, member.connection.as_ref()?, member.config.as_ref().ok()?)));
+    let Some((member, host, config)) = readable else { return V2Data::default() };
+    match v2_files::read(host, &directories(member, config)).await {
+        Ok(store) => evaluate(&store, first, overridden),
+        Err(error) => {
+            let message = format!("cannot search the data directory for v2 keys: {error}");
             let advice = "The operation runs etcdutl check v2store before 3.6 starts, and pauses if v2 keys exist";
-            V2Data { checks: vec![Check::new("v2_data", seat.name(), Verdict::Warn, answer, advice)], discard: false }
+            V2Data {
+                checks: vec![Check::new("v2_data", member.name(), Verdict::Warn, message, advice)],
+                discard: false,
+            }
         }
     }
 }
 
-fn judge(store: &V2Store, first: Version, overridden: bool) -> V2Data {
-    let check = |verdict, answer: String, advice: &str| Check::new("v2_data", "", verdict, answer, advice);
+fn evaluate(store: &V2Store, first: Version, overridden: bool) -> V2Data {
+    let check = |verdict, message: String, advice: &str| Check::new("v2_data", "", verdict, message, advice);
     let mut checks = vec![if store.keys.is_empty() {
         check(Verdict::Pass, "the v2 store has no keys".into(), "")
     } else {
-        let answer = format!("etcd 3.6 removes the v2 API and its keys. The v2 store has {}", contents(&store.keys));
+        let message =
+            format!("etcd 3.6 removes the v2 API and its keys. The v2 store has {}", describe_keys(&store.keys));
         let advice = "Move these clients to the v3 API (Patroni: replace the etcd section with etcd3). Then delete the \
                       keys with ETCDCTL_API=2 etcdctl rm --recursive, which needs enable-v2. Snapshots do not contain them";
-        unless_overridden(check(Verdict::Fail, answer, advice), overridden)
+        apply_override(check(Verdict::Fail, message, advice), overridden)
     }];
     if store.used && first < FIRST_WITH_SKIP_CHECK {
-        let answer = format!("the v2 store was used, and etcd {first} cannot discard its remaining contents");
-        checks.push(check(Verdict::Fail, answer, &format!("Upgrade to etcd {FIRST_WITH_SKIP_CHECK} or later")));
+        let message = format!("the v2 store was used, and etcd {first} cannot discard its remaining contents");
+        checks.push(check(Verdict::Fail, message, &format!("Upgrade to etcd {FIRST_WITH_SKIP_CHECK} or later")));
     }
     V2Data { checks, discard: store.used }
 }
 
 /// The number of keys, their top-level names, and the Patroni clusters among them.
-fn contents(keys: &[String]) -> String {
+fn describe_keys(keys: &[String]) -> String {
     let joined = |names: BTreeSet<&str>| {
-        let more = (names.len() > NAMES_SHOWN).then_some("…");
-        names.into_iter().take(NAMES_SHOWN).chain(more).collect::<Vec<_>>().join(", ")
+        let more = (names.len() > MAX_NAMES_SHOWN).then_some("…");
+        names.into_iter().take(MAX_NAMES_SHOWN).chain(more).collect::<Vec<_>>().join(", ")
     };
     let top =
         joined(keys.iter().map(|key| key.match_indices('/').nth(1).map_or(&key[..], |(at, _)| &key[..=at])).collect());
@@ -92,13 +103,13 @@ fn contents(keys: &[String]) -> String {
     format!("{} {}: {top}{patroni}", keys.len(), if keys.len() == 1 { "key" } else { "keys" })
 }
 
-fn directories(seat: &Seat, config: &MemberConfig) -> [String; 2] {
-    v2_files::directories(config, seat.record.as_ref().map_or("", |record| &record.data_dir))
+fn directories(member: &ClusterMember, config: &MemberConfig) -> [String; 2] {
+    v2_files::directories(config, member.record.as_ref().map_or("", |record| &record.data_dir))
 }
 
 impl V2Data {
     /// The settings that a member needs on 3.6, after its other settings are translated.
-    pub fn settings(&self) -> Vec<Change<'static>> {
+    pub fn settings(&self) -> Vec<SettingChange<'static>> {
         self.discard.then(|| ("v2-deprecation", Some("write-only-skip-check".into()))).into_iter().collect()
     }
 
@@ -109,8 +120,8 @@ impl V2Data {
     /// The host is unreachable, or the configuration cannot be changed.
     pub fn disable_step(
         &self,
-        scene: &PlanningContext,
-        seat: &Seat,
+        context: &PlanningContext,
+        member: &ClusterMember,
         config: &mut MemberConfig,
         token: &str,
     ) -> Result<Option<Step>, String> {
@@ -121,8 +132,8 @@ impl V2Data {
         let (after, token) = (config.with(&[("enable-v2", None)])?, format!("{token}-v2-api"));
         let files = after.write(config, &token);
         *config = after;
-        let name = ("disable_v2", format!("Disable the v2 API on {}", seat.name()));
-        membership::write_and_restart(scene, seat, files, name, &token).map(Some)
+        let name = ("disable_v2", format!("Disable the v2 API on {}", member.name()));
+        membership::write_and_restart(context, member, files, name, &token).map(Some)
     }
 
     /// Verifies a member that runs 3.5.32 or later with `config`. If its WAL has v2 requests, a restart with `snapshot-count=1`
@@ -132,23 +143,23 @@ impl V2Data {
     /// The host is unreachable, or the configuration cannot be changed.
     pub fn cleanup_step(
         &self,
-        scene: &PlanningContext,
-        seat: &Seat,
+        context: &PlanningContext,
+        member: &ClusterMember,
         config: &MemberConfig,
         etcdutl: &str,
         token: &str,
     ) -> Result<Step, String> {
-        let name = seat.name();
-        let [data, wal] = directories(seat, config);
+        let name = member.name();
+        let [data, wal] = directories(member, config);
         let accepted = if self.discard { "detected custom content in v2store" } else { "none" };
-        let check = ["/bin/sh", "-c", CHECK, "sh", etcdutl, &data, &wal, accepted];
+        let check = ["/bin/sh", "-c", CHECK_SCRIPT, "sh", etcdutl, &data, &wal, accepted];
         let token = format!("{token}-v2");
         let marker = format!("{}/in-progress", undo_dir(&token));
         let files = config.with(&[("snapshot-count", Some("1".into()))])?.write(config, &token);
-        let (guard, restart) = membership::guarded_restart(scene, seat);
+        let (guard, restart) = membership::guarded_restart(context, member);
         let run = |argv: &[&str]| vec![Action::from(Run::new(argv.iter().copied()))];
         let restore =
-            [files.undo, membership::while_running(&guard, seat), restart.clone(), run(&["rm", "-f", &marker])]
+            [files.undo, membership::while_running(&guard, member), restart.clone(), run(&["rm", "-f", &marker])]
                 .concat();
         let verify = Effect::Guard {
             condition: Condition::succeeds(check),
@@ -156,20 +167,20 @@ impl V2Data {
                 "{name} still has v2 data after a forced Raft snapshot. Stop all v2 clients, delete their keys, and retry"
             ),
         };
-        let mark = run(&["install", "-D", "/dev/null", &marker]);
+        let create_marker = run(&["install", "-D", "/dev/null", &marker]);
         // The marker keeps a resumed step from being skipped while the temporary setting is in place.
-        let settled = ["/bin/sh", "-c", "test ! -e \"$0\" && exec \"$@\"", &marker];
+        let unless_in_progress = ["/bin/sh", "-c", "test ! -e \"$0\" && exec \"$@\"", &marker];
         let lane = Lane {
-            place: seat.place().ok_or("host not reachable")?,
-            unless: Some(Condition::succeeds(settled.into_iter().chain(check))),
-            actions: [guard, mark, files.actions, restart, restore.clone(), vec![verify.into()]].concat(),
+            location: member.location().ok_or("host not reachable")?,
+            unless: Some(Condition::succeeds(unless_in_progress.into_iter().chain(check))),
+            actions: [guard, create_marker, files.actions, restart, restore.clone(), vec![verify.into()]].concat(),
             undo: restore,
             rolls_back: true,
             undo_unless: Some(Condition::absent(&marker)),
             diagnose: vec![Run::new(check), service::journal(&config.unit)],
         };
         let title = format!("Check {name} for v2 data, and remove deleted v2 keys from its WAL");
-        Ok(Step::of(format!("check_v2_{name}"), title, vec![lane]))
+        Ok(Step::new(format!("check_v2_{name}"), title, vec![lane]))
     }
 }
 
@@ -178,23 +189,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn live_keys_stop_the_plan_and_are_named() {
+    fn live_v2_keys_fail_the_check_and_are_listed() {
         let keys = ["/flag", "/service/pg/initialize", "/service/pg/leader"].map(String::from).into();
         let (live, current) = (V2Store { keys, used: true }, Version::new(3, 6, 17));
         let verdicts = |store: &V2Store, first, overridden| -> Vec<Verdict> {
-            judge(store, first, overridden).checks.iter().map(|check| check.verdict).collect()
+            evaluate(store, first, overridden).checks.iter().map(|check| check.verdict).collect()
         };
         assert_eq!(verdicts(&live, current, false), [Verdict::Fail]);
         assert_eq!(verdicts(&live, current, true), [Verdict::Warn]);
         assert_eq!(verdicts(&live, Version::new(3, 6, 11), true), [Verdict::Warn, Verdict::Fail]);
         assert_eq!(
-            contents(&live.keys),
+            describe_keys(&live.keys),
             "3 keys: /flag, /service/, including the state of Patroni cluster /service/pg"
         );
 
         let empty_directories = V2Store { keys: Vec::new(), used: true };
         assert_eq!(verdicts(&empty_directories, current, false), [Verdict::Pass]);
-        assert_eq!(judge(&empty_directories, current, false).settings().len(), 1);
-        assert_eq!(judge(&V2Store::default(), current, false).settings(), []);
+        assert_eq!(evaluate(&empty_directories, current, false).settings().len(), 1);
+        assert_eq!(evaluate(&V2Store::default(), current, false).settings(), []);
     }
 }

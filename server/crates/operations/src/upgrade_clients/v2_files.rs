@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 /// Prints the keys of the newest Raft snapshot, which is JSON, and then the v2 requests in the WAL, which are protobuf messages with
 /// the method in field 2, the path in field 3 and the value in field 4. User keys are below `/1`, v2 users and roles below `/2`.
-const SCAN: &str = r#"export LC_ALL=C
+const SCAN_SCRIPT: &str = r#"export LC_ALL=C
 cd "$1/member/snap" || exit
 for snap in *.snap; do :; done
 if [ -f "$snap" ]; then
@@ -28,7 +28,7 @@ pub(super) fn directories(config: &MemberConfig, data_dir: &str) -> [String; 2] 
 }
 
 pub(super) async fn read(host: &Host, [data, wal]: &[String; 2]) -> Result<V2Store, String> {
-    let command = Command::script(SCAN, &[data, wal]).root().deadline(Duration::from_secs(30));
+    let command = Command::script(SCAN_SCRIPT, &[data, wal]).root().deadline(Duration::from_secs(30));
     let output = host.run_ok(command).await.map_err(|error| error.to_string())?;
     Ok(replay(&output.text()))
 }

@@ -6,17 +6,17 @@ use quorate_domain::{
     cluster::ClusterRecord,
     host::HostSummary,
     host_task::HostTask,
+    json_u64::JsonU64,
     keys::Key,
-    snapshots::{Content, Snapshot},
-    wide::Wide,
+    snapshots::{ContentSummary, Snapshot},
 };
 use quorate_etcd::{Access, MemberClient, Range, RangeEnd};
 use quorate_operations::{
     Inventory, Planner,
-    effect::{ClusterTarget, ClusterUpdate, HostPart, NewCluster, SshKeyWork},
+    effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork},
 };
 use quorate_remote::Target;
-use quorate_store::{KeptKeyFile, StoreError};
+use quorate_store::{StoreError, StoredKeyFile};
 use secrecy::SecretString;
 use sha2::{Digest, Sha256};
 use std::{
@@ -29,11 +29,11 @@ use std::{
 };
 use tokio::sync::watch;
 
-const ANSWER: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The inventory. It outlives a console that a test kills.
 #[derive(Default)]
-pub struct Known {
+pub struct FakeInventory {
     pub hosts: Vec<(HostSummary, Target)>,
     pub cluster: Mutex<Option<ClusterRecord>>,
     pub snapshot: Mutex<Option<(Snapshot, PathBuf)>>,
@@ -43,7 +43,7 @@ pub struct Known {
     pub blocked: watch::Sender<bool>,
     pub mirror: String,
     pub dir: PathBuf,
-    pub drawn: AtomicU8,
+    pub random_counter: AtomicU8,
 }
 
 pub fn locked<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
@@ -51,15 +51,15 @@ pub fn locked<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 }
 
 #[async_trait]
-impl Inventory for Known {
+impl Inventory for FakeInventory {
     async fn target(&self, host: &HostId) -> Result<Target, String> {
-        let known = self.hosts.iter().find(|(summary, _)| summary.id == *host);
-        known.map(|(_, target)| target.clone()).ok_or_else(|| "unknown".into())
+        let entry = self.hosts.iter().find(|(summary, _)| summary.id == *host);
+        entry.map(|(_, target)| target.clone()).ok_or_else(|| "unknown".into())
     }
     async fn host(&self, host: &HostId) -> Result<Option<HostSummary>, StoreError> {
         Ok(self.hosts.iter().find(|(summary, _)| summary.id == *host).map(|(summary, _)| summary.clone()))
     }
-    async fn cluster_named(&self, _name: &str) -> Result<bool, StoreError> {
+    async fn cluster_name_exists(&self, _name: &str) -> Result<bool, StoreError> {
         Ok(false)
     }
     async fn all_hosts(&self) -> Result<Vec<HostSummary>, StoreError> {
@@ -68,16 +68,16 @@ impl Inventory for Known {
     async fn all_clusters(&self) -> Result<Vec<ClusterRecord>, StoreError> {
         Ok(locked(&self.cluster).iter().cloned().collect())
     }
-    async fn worked_on(&self, _host: &HostId) -> Result<bool, StoreError> {
+    async fn has_modified_host(&self, _host: &HostId) -> Result<bool, StoreError> {
         Ok(true)
     }
-    async fn access(&self, _id: &SecretId) -> Result<Access, String> {
+    async fn credentials(&self, _id: &SecretId) -> Result<Access, String> {
         Err("no secrets here".into())
     }
     async fn store_login(&self, _: &ClusterId, _: &SecretId, _: &str, _: SecretString) -> Result<(), String> {
         Err("no secrets here".into())
     }
-    fn key_changed(&self, _host: &HostId) {}
+    fn report_host_key_change(&self, _host: &HostId) {}
     async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), String> {
         let NewCluster { name, scheme, reach, version, token, quota, members, adopted, access, .. } = new.clone();
         let (id, created_at) = (id.clone(), self.now());
@@ -86,7 +86,7 @@ impl Inventory for Known {
         *locked(&self.cluster) = Some(record);
         Ok(())
     }
-    async fn forget_cluster(&self, _id: &ClusterId) -> Result<(), String> {
+    async fn unregister_cluster(&self, _id: &ClusterId) -> Result<(), String> {
         *locked(&self.cluster) = None;
         Ok(())
     }
@@ -113,32 +113,47 @@ impl Inventory for Known {
         let (_, from) = locked(&self.snapshot).clone().ok_or("no snapshot")?;
         tokio::fs::copy(from, to).await.map(drop).map_err(|error| error.to_string())
     }
-    async fn save_snapshot(&self, _by: &OperationId, _cluster: &ClusterId, _member: &str) -> Result<Snapshot, String> {
+    async fn save_snapshot(
+        &self,
+        _operation: &OperationId,
+        _cluster: &ClusterId,
+        _member: &str,
+    ) -> Result<Snapshot, String> {
         locked(&self.snapshot).clone().map(|(snapshot, _)| snapshot).ok_or_else(|| "no snapshot".into())
     }
-    async fn content(&self, cluster: &ClusterTarget, member: &str, revision: Option<Wide>) -> Result<Content, String> {
+    async fn scan_content(
+        &self,
+        cluster: &ClusterTarget,
+        member: &str,
+        revision: Option<JsonU64>,
+    ) -> Result<ContentSummary, String> {
         let mut gate = self.blocked.subscribe();
         gate.wait_for(|blocked| !blocked).await.map_err(|error| error.to_string())?;
         let planner = locked(&self.planner).clone().ok_or("no planner")?;
         let target = cluster.members.iter().find(|m| m.name == member).ok_or("no member")?;
         content(&planner.client(cluster, target).await?, revision).await
     }
-    async fn revision_marks(&self, _cluster: &ClusterId) -> Result<Vec<(Timestamp, Wide)>, StoreError> {
+    async fn revision_marks(&self, _cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
         Ok(Vec::new())
     }
-    async fn good_snapshots(&self, _cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError> {
+    async fn usable_snapshots(&self, _cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError> {
         Ok(locked(&self.snapshot).clone().map(|(snapshot, _)| snapshot).into_iter().collect())
     }
-    fn vault_scratch(&self) -> PathBuf {
+    fn vault_scratch_dir(&self) -> PathBuf {
         self.dir.clone()
     }
     async fn host_task(&self, id: &HostTaskId) -> Result<Option<HostTask>, StoreError> {
         Ok(locked(&self.tasks).iter().find(|task| task.id == *id).cloned())
     }
-    async fn tokens_before(&self, _task: &HostTask) -> Result<Vec<String>, StoreError> {
+    async fn earlier_cluster_tokens(&self, _task: &HostTask) -> Result<Vec<String>, StoreError> {
         Ok(Vec::new())
     }
-    async fn leave_host_task(&self, by: &OperationId, cluster: &ClusterId, part: &HostPart) -> Result<(), String> {
+    async fn create_host_task(
+        &self,
+        operation: &OperationId,
+        cluster: &ClusterId,
+        part: &HostCleanup,
+    ) -> Result<(), String> {
         let part = part.clone();
         let task = HostTask {
             id: HostTaskId::from_random(self.random()),
@@ -152,8 +167,8 @@ impl Inventory for Known {
             layout: part.layout,
             cluster_token: part.cluster_token,
             token: part.token,
-            left_by: by.clone(),
-            rescued: true,
+            created_by_operation: operation.clone(),
+            fences_member: true,
             attempt: None,
             problem: String::new(),
             created_at: self.now(),
@@ -164,37 +179,43 @@ impl Inventory for Known {
         }
         Ok(())
     }
-    async fn close_host_task(&self, part: &HostPart) -> Result<(), String> {
+    async fn close_host_task(&self, part: &HostCleanup) -> Result<(), String> {
         locked(&self.tasks).retain(|task| task.host != part.host || task.token != part.token);
         Ok(())
     }
-    async fn key_file(&self, _id: &KeyFileId) -> Result<Option<KeptKeyFile>, String> {
+    async fn key_file(&self, _id: &KeyFileId) -> Result<Option<StoredKeyFile>, String> {
         Ok(None)
     }
     async fn key_file_part(&self, _id: &KeyFileId, _number: u32) -> Result<SecretString, String> {
         Err("no files here".into())
     }
-    async fn begin_key_file(
+    async fn start_key_file(
         &self,
         _id: &KeyFileId,
         _cluster: &ClusterId,
-        _by: &OperationId,
-        _why: &str,
+        _operation: &OperationId,
+        _reason: &str,
     ) -> Result<(), String> {
         Ok(())
     }
     async fn add_key_file_part(&self, _id: &KeyFileId, _number: u32, _text: SecretString) -> Result<(), String> {
         Ok(())
     }
-    async fn end_key_file(&self, _id: &KeyFileId, _parts: u32, _size: (u64, u64), _prefix: &Key) -> Result<(), String> {
+    async fn finish_key_file(
+        &self,
+        _id: &KeyFileId,
+        _parts: u32,
+        _size: (u64, u64),
+        _prefix: &Key,
+    ) -> Result<(), String> {
         Ok(())
     }
-    async fn ssh_keys_before(&self) -> Result<Vec<SshKeyId>, StoreError> {
+    async fn previous_ssh_keys(&self) -> Result<Vec<SshKeyId>, StoreError> {
         Ok(Vec::new())
     }
-    async fn ssh_key_work(
+    async fn run_ssh_key_work(
         &self,
-        _by: &OperationId,
+        _operation: &OperationId,
         _host: Option<&HostId>,
         _work: SshKeyWork,
     ) -> Result<Vec<String>, String> {
@@ -204,7 +225,7 @@ impl Inventory for Known {
         Timestamp(1_795_000_000_000)
     }
     fn random(&self) -> [u8; 10] {
-        [self.drawn.fetch_add(1, Ordering::Relaxed).wrapping_add(1); 10]
+        [self.random_counter.fetch_add(1, Ordering::Relaxed).wrapping_add(1); 10]
     }
     fn download_url(&self) -> String {
         self.mirror.clone()
@@ -215,10 +236,10 @@ impl Inventory for Known {
 }
 
 /// All that a member has, or had at `revision`: few keys, so one page.
-async fn content(client: &MemberClient, revision: Option<Wide>) -> Result<Content, String> {
+async fn content(client: &MemberClient, revision: Option<JsonU64>) -> Result<ContentSummary, String> {
     let revision = revision.map_or(0, |revision| i64::try_from(revision.0).expect("a revision"));
     let all = Range { end: RangeEnd::Last, revision, ..Range::default() };
-    let reply = client.range(&all, ANSWER).await.map_err(|error| error.to_string())?;
+    let reply = client.range(&all, REQUEST_TIMEOUT).await.map_err(|error| error.to_string())?;
     let mut hash = Sha256::new();
     for pair in &reply.pairs {
         for bytes in [&pair.key, &pair.value] {
@@ -227,6 +248,6 @@ async fn content(client: &MemberClient, revision: Option<Wide>) -> Result<Conten
         }
         hash.update(pair.mod_revision.to_le_bytes());
     }
-    let keys = Wide(u64::try_from(reply.pairs.len()).expect("few"));
-    Ok(Content { keys, digest: hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect() })
+    let keys = JsonU64(u64::try_from(reply.pairs.len()).expect("few"));
+    Ok(ContentSummary { keys, digest: hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect() })
 }

@@ -1,26 +1,26 @@
 //! A runbook's questions to a real cluster, run by bash as a person would. Whole runbooks are the binary's own lab tests' business.
 
-use super::world::{PATIENCE, World};
+use super::fixture::{LabFixture, OPERATION_TIMEOUT};
 use quorate_domain::{HostId, plan::OperationClass};
 use quorate_operations::{
     Plan,
-    effect::{ClusterTarget, Condition, Effect, Place},
+    effect::{ClusterTarget, Condition, Effect, LaneLocation},
     plan::{Lane, Login, Step},
     runbook,
-    steps::Part,
+    steps::ReversibleActions,
 };
 use quorate_testkit::{lab::logins, until::until};
 use std::process::Stdio;
 use tokio::process::Command;
 
 /// Goes on only while no quorum is there, as its first host sees it.
-fn guarded(world: &World) -> Plan {
-    let (record, host) = (world.known.record(), &world.lab.hosts()[0]);
+fn no_quorum_plan(fixture: &LabFixture) -> Plan {
+    let (record, host) = (fixture.inventory.record(), &fixture.lab.hosts()[0]);
     let condition = Condition::NoQuorum { cluster: ClusterTarget::from(&record), off: Vec::new() };
     let guard = Effect::Guard { condition, otherwise: "its members came back".into() };
     let id = HostId::from_random([host.number; 10]);
-    let place = Place::Host { id: id.clone(), name: host.name.clone() };
-    let lane = Lane::at(place, Part { actions: vec![guard.into()], undo: Vec::new() });
+    let place = LaneLocation::Host { id: id.clone(), name: host.name.clone() };
+    let lane = Lane::new(place, ReversibleActions { actions: vec![guard.into()], undo: Vec::new() });
     let login = Login { destination: format!("{}@{}", logins::SUDO, host.address), port: 22, sudo: true };
     Plan {
         kind: "rescue_cluster".into(),
@@ -30,7 +30,7 @@ fn guarded(world: &World) -> Plan {
         cluster: Some(record.id),
         cluster_name: record.name,
         hosts: vec![id.clone()],
-        steps: vec![Step::of("hold", "Keep etcd from starting", vec![lane])],
+        steps: vec![Step::new("hold", "Keep etcd from starting", vec![lane])],
         checks: Vec::new(),
         warnings: Vec::new(),
         notes: Vec::new(),
@@ -43,8 +43,8 @@ fn guarded(world: &World) -> Plan {
 }
 
 /// Whether the script came to its end, and what it said.
-async fn run(world: &World, plan: &Plan) -> (bool, String) {
-    let options = format!("-F {}/ssh_config", world.lab.dir().display());
+async fn run(fixture: &LabFixture, plan: &Plan) -> (bool, String) {
+    let options = format!("-F {}/ssh_config", fixture.lab.dir().display());
     let script = runbook::render(plan);
     let mut bash = Command::new("bash");
     let bash = bash.args(["-c", &script]).env("SSH_OPTIONS", options).stdin(Stdio::null());
@@ -53,17 +53,17 @@ async fn run(world: &World, plan: &Plan) -> (bool, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_quorum_is_told_from_one_that_is_there_and_from_no_answer() {
-    let world = World::new(3, 3).await;
-    let (plan, hosts) = (guarded(&world), world.lab.hosts());
-    let (went_on, said) = run(&world, &plan).await;
-    assert!(!went_on && said.contains("its members came back"), "{said}");
-    world.lab.exec(&hosts[0], "mv /usr/bin/etcdctl /usr/bin/etcdctl.away").await;
-    let (went_on, said) = run(&world, &plan).await;
-    assert!(!went_on && said.contains("gets no response") && !said.contains("came back"), "{said}");
-    world.lab.exec(&hosts[0], "mv /usr/bin/etcdctl.away /usr/bin/etcdctl").await;
+async fn runbook_guard_distinguishes_quorum_no_quorum_and_no_response() {
+    let fixture = LabFixture::new(3, 3).await;
+    let (plan, hosts) = (no_quorum_plan(&fixture), fixture.lab.hosts());
+    let (succeeded, stderr) = run(&fixture, &plan).await;
+    assert!(!succeeded && stderr.contains("its members came back"), "{stderr}");
+    fixture.lab.exec(&hosts[0], "mv /usr/bin/etcdctl /usr/bin/etcdctl.away").await;
+    let (succeeded, stderr) = run(&fixture, &plan).await;
+    assert!(!succeeded && stderr.contains("gets no response") && !stderr.contains("came back"), "{stderr}");
+    fixture.lab.exec(&hosts[0], "mv /usr/bin/etcdctl.away /usr/bin/etcdctl").await;
     for host in &hosts[1..] {
-        world.lab.exec(host, "systemctl stop etcd").await;
+        fixture.lab.exec(host, "systemctl stop etcd").await;
     }
-    until(PATIENCE, "the member that is left follows nobody", async || run(&world, &plan).await.0).await;
+    until(OPERATION_TIMEOUT, "the member that is left follows nobody", async || run(&fixture, &plan).await.0).await;
 }

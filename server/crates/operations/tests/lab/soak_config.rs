@@ -1,12 +1,12 @@
 //! The configuration model against real systemd and etcd.
 
-use super::world::World;
+use super::fixture::LabFixture;
 use futures::{FutureExt, future::ready};
 use quorate_domain::{HostId, OperationId};
 use quorate_operations::{
-    config::{Change, MemberConfig},
-    effect::Place,
-    executor::{Executor, Task, Work},
+    config::{MemberConfig, SettingChange},
+    effect::LaneLocation,
+    executor::{Executor, LaneWork, StepContext},
     plan::Lane,
 };
 use quorate_remote::{Command, Host};
@@ -99,7 +99,7 @@ async fn sh(host: &Host, script: &str) -> String {
 }
 
 /// Restarts etcd and returns the settings that the process received.
-async fn running(host: &Host) -> BTreeMap<String, String> {
+async fn restart_and_read_settings(host: &Host) -> BTreeMap<String, String> {
     sh(host, "systemctl reset-failed kv@main; systemctl restart kv@main || { journalctl -u kv@main -n 20 -o cat >&2; exit 1; }").await;
     let read = async |file: &str| sh(host, &format!("cat /proc/$(systemctl show -P MainPID kv@main)/{file}")).await;
     let mut settings = BTreeMap::new();
@@ -116,21 +116,21 @@ async fn running(host: &Host) -> BTreeMap<String, String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_model_matches_the_process_and_a_rollback_restores_every_byte() {
-    let world = World::new(1, 1).await;
-    let (number, name) = (world.lab.hosts()[0].number, world.lab.hosts()[0].name.clone());
-    world
+async fn config_model_matches_the_process_and_rollback_restores_every_byte() {
+    let fixture = LabFixture::new(1, 1).await;
+    let (number, name) = (fixture.lab.hosts()[0].number, fixture.lab.hosts()[0].name.clone());
+    fixture
         .on_console(async move |engine, _| {
             let (planner, id) = (engine.planner().clone(), HostId::from_random([number; 10]));
             let host = planner.connect(&id, &name).await.expect("a connection");
-            let task = Task {
+            let task = StepContext {
                 operation: OperationId::from_random([250; 10]),
                 cluster: None,
                 step: 0,
                 output: Arc::new(|_: &str, line: String, _| println!("{line}")),
                 cancelled: Arc::new(|| ready(false).boxed()),
             };
-            let changes: [Change; 5] = [
+            let changes: [SettingChange; 5] = [
                 ("name", Some("renamed".into())),
                 ("log-level", Some("warn".into())),
                 ("max-snapshots", None),
@@ -141,25 +141,29 @@ async fn the_model_matches_the_process_and_a_rollback_restores_every_byte() {
                 sh(&host, &format!("{PRELUDE}{script}\nsystemctl daemon-reload")).await;
                 let original = sh(&host, FINGERPRINT).await;
                 let before = MemberConfig::read(&host, UNIT).await.expect(case);
-                assert_eq!(*before.settings(), running(&host).await, "{case}");
-                assert_eq!((before.binary.as_str(), before.as_kept(&host, "tok").await), ("/usr/bin/etcd", Ok(None)));
+                assert_eq!(*before.settings(), restart_and_read_settings(&host).await, "{case}");
+                assert_eq!(
+                    (before.binary.as_str(), before.before_operation(&host, "tok").await),
+                    ("/usr/bin/etcd", Ok(None))
+                );
 
                 let after = before.with(&changes).expect(case);
-                let lane = Lane::at(Place::Host { id: id.clone(), name: name.clone() }, after.write(&before, "tok"));
+                let lane =
+                    Lane::new(LaneLocation::Host { id: id.clone(), name: name.clone() }, after.write(&before, "tok"));
                 assert!(!format!("{lane:?}").contains("s3cret"), "{lane:?}");
                 // The second run is a step that resumes after a crash.
                 for _ in 0..2 {
-                    planner.run(&task, &lane.place, Work::forward(&lane)).await.expect(case);
+                    planner.run(&task, &lane.location, LaneWork::forward(&lane)).await.expect(case);
                 }
                 let written = MemberConfig::read(&host, UNIT).await.expect(case);
                 assert_eq!(written.files(), after.files(), "{case}");
-                assert_eq!(*after.settings(), running(&host).await, "{case}");
-                let kept = written.as_kept(&host, "tok").await.expect(case).expect(case);
-                assert_eq!(kept.files(), before.files(), "{case}");
+                assert_eq!(*after.settings(), restart_and_read_settings(&host).await, "{case}");
+                let saved = written.before_operation(&host, "tok").await.expect(case).expect(case);
+                assert_eq!(saved.files(), before.files(), "{case}");
 
-                planner.run(&task, &lane.place, Work::back(&lane)).await.expect(case);
+                planner.run(&task, &lane.location, LaneWork::rollback(&lane)).await.expect(case);
                 assert_eq!(sh(&host, FINGERPRINT).await, original, "{case}");
-                assert_eq!(*before.settings(), running(&host).await, "{case}");
+                assert_eq!(*before.settings(), restart_and_read_settings(&host).await, "{case}");
             }
         })
         .await;

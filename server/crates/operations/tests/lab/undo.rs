@@ -1,13 +1,13 @@
 //! An undo, and what its step left running on a host when the console lost it.
 
-use super::world::{PATIENCE, World};
+use super::fixture::{LabFixture, OPERATION_TIMEOUT};
 use futures::{FutureExt, future::ready};
 use quorate_domain::{HostId, OperationId};
 use quorate_operations::{
-    effect::{Place, Run},
-    executor::{Executor, Task, Work},
+    effect::{LaneLocation, Run},
+    executor::{Executor, LaneWork, StepContext},
     plan::Lane,
-    steps::Part,
+    steps::ReversibleActions,
 };
 use quorate_remote::{Command, JobState};
 use quorate_testkit::until::until;
@@ -15,50 +15,50 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 /// Packages that arrive late, in small.
-const LATE: &str = "while [ ! -e /srv/go-on ]; do sleep 0.05; done; touch /srv/late";
+const SLOW_JOB: &str = "while [ ! -e /srv/go-on ]; do sleep 0.05; done; touch /srv/late";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_job_does_after_its_console_lost_it_is_taken_back_too() {
-    let world = World::new(1, 1).await;
-    let (number, name) = (world.lab.hosts()[0].number, world.lab.hosts()[0].name.clone());
-    world
+async fn rollback_waits_for_a_running_job_and_reverts_its_changes() {
+    let fixture = LabFixture::new(1, 1).await;
+    let (number, name) = (fixture.lab.hosts()[0].number, fixture.lab.hosts()[0].name.clone());
+    fixture
         .on_console(async move |engine, _| {
             let (planner, id) = (engine.planner().clone(), HostId::from_random([number; 10]));
             let host = planner.connect(&id, &name).await.expect("a connection");
-            let job = Run::new(["/bin/sh", "-c", LATE]).within(60).as_job();
+            let job = Run::new(["/bin/sh", "-c", SLOW_JOB]).with_timeout(60).as_job();
             let remove = Run::new(["rm", "-f", "/srv/late"]);
-            let part = Part { actions: vec![job.into()], undo: vec![remove.into()] };
-            let lane = Lane::at(Place::Host { id, name }, part);
-            let waits = Arc::new(Notify::new());
-            let told = waits.clone();
-            let task = Task {
+            let actions = ReversibleActions { actions: vec![job.into()], undo: vec![remove.into()] };
+            let lane = Lane::new(LaneLocation::Host { id, name }, actions);
+            let waiting = Arc::new(Notify::new());
+            let notifier = waiting.clone();
+            let task = StepContext {
                 operation: OperationId::from_random([250; 10]),
                 cluster: None,
                 step: 0,
                 output: Arc::new(move |_: &str, line: String, _| {
                     if line.starts_with("waiting: ") {
-                        told.notify_one();
+                        notifier.notify_one();
                     }
                 }),
                 cancelled: Arc::new(|| ready(false).boxed()),
             };
             let unit = format!("quorate-{}-0-0", task.operation);
-            let runs = until(PATIENCE, "the job runs", async || {
-                host.job(&unit).await.is_ok_and(|state| state == JobState::Running)
+            let job_running = until(OPERATION_TIMEOUT, "the job runs", async || {
+                host.job_state(&unit).await.is_ok_and(|state| state == JobState::Running)
             });
             tokio::select! {
-                ended = planner.run(&task, &lane.place, Work::forward(&lane)) => panic!("it waits for the test: {ended:?}"),
-                () = runs => {}
+                result = planner.run(&task, &lane.location, LaneWork::forward(&lane)) => panic!("it waits for the test: {result:?}"),
+                () = job_running => {}
             }
             tokio::select! {
-                ended = planner.run(&task, &lane.place, Work::back(&lane)) => panic!("it did not wait: {ended:?}"),
-                () = waits.notified() => {}
+                result = planner.run(&task, &lane.location, LaneWork::rollback(&lane)) => panic!("it did not wait: {result:?}"),
+                () = waiting.notified() => {}
             }
             host.run_ok(Command::new(["touch", "/srv/go-on"]).root()).await.expect("the job goes on");
-            planner.run(&task, &lane.place, Work::back(&lane)).await.expect("undone");
-            let late = host.run(Command::new(["test", "-e", "/srv/late"]).root()).await.expect("looked");
-            assert_eq!(late.status, 1, "what came late is gone");
-            assert_eq!(host.job(&unit).await.expect("asked"), JobState::Absent);
+            planner.run(&task, &lane.location, LaneWork::rollback(&lane)).await.expect("undone");
+            let marker_check = host.run(Command::new(["test", "-e", "/srv/late"]).root()).await.expect("looked");
+            assert_eq!(marker_check.status, 1, "what came late is gone");
+            assert_eq!(host.job_state(&unit).await.expect("asked"), JobState::Absent);
         })
         .await;
 }

@@ -5,8 +5,8 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use quorate_domain::{
     Timestamp,
     host::{EtcdFacts, HostFacts, PortInUse},
+    json_u64::JsonU64,
     version::{Arch, Version},
-    wide::Wide,
 };
 use std::{
     net::{IpAddr, Ipv6Addr},
@@ -15,25 +15,25 @@ use std::{
 
 /// When the host was asked, on both clocks.
 #[derive(Clone, Copy, Debug)]
-pub struct Moment {
+pub struct ClockSample {
     /// The console's time when the asking began.
-    pub now: Timestamp,
+    pub started_at: Timestamp,
     /// From then until the host read its clock, as well as that can be told.
-    pub since_now: Duration,
+    pub elapsed: Duration,
     /// How much earlier or later that can have been: half of the round trip.
-    pub give_or_take: Duration,
+    pub uncertainty: Duration,
     /// The host's clock, nanoseconds since the epoch.
     pub host_nanos: Option<i128>,
 }
 
-impl Moment {
+impl ClockSample {
     /// How far the clocks are apart at least: what a slow answer can explain is not held against the host's clock.
     fn offset_millis(&self) -> i64 {
         let Some(host) = self.host_nanos else { return 0 };
         let nanos = |d: Duration| i128::try_from(d.as_nanos()).unwrap_or(0);
-        let apart = host - i128::from(self.now.0) * 1_000_000 - nanos(self.since_now);
-        let surely = apart.signum() * (apart.abs() - nanos(self.give_or_take)).max(0);
-        i64::try_from(surely / 1_000_000).unwrap_or(i64::MAX)
+        let offset = host - i128::from(self.started_at.0) * 1_000_000 - nanos(self.elapsed);
+        let min_offset = offset.signum() * (offset.abs() - nanos(self.uncertainty)).max(0);
+        i64::try_from(min_offset / 1_000_000).unwrap_or(i64::MAX)
     }
 }
 
@@ -41,71 +41,74 @@ impl Moment {
 ///
 /// # Errors
 /// A sentence when the answer is cut off or lacks what every host has.
-pub fn parse(text: &str, moment: Moment) -> Result<HostFacts, String> {
+pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String> {
     let lines: Vec<(&str, &str)> = text.lines().filter_map(|line| line.split_once('=')).collect();
-    let all = |key: &'static str| lines.iter().filter(move |(k, _)| *k == key).map(|(_, value)| value.trim());
-    let one = |key: &'static str| all(key).next().filter(|value| !value.is_empty());
-    let yes = |key: &'static str| one(key).is_some();
-    if !yes("end") {
+    let values = |key: &'static str| lines.iter().filter(move |(k, _)| *k == key).map(|(_, value)| value.trim());
+    let first = |key: &'static str| values(key).next().filter(|value| !value.is_empty());
+    let has = |key: &'static str| first(key).is_some();
+    if !has("end") {
         return Err("the output is truncated".into());
     }
-    let machine = one("machine").ok_or("the machine type is missing")?.to_owned();
-    let wanted: Vec<u16> =
-        one("ports").unwrap_or_default().split_whitespace().filter_map(|port| port.parse().ok()).collect();
+    let machine = first("machine").ok_or("the machine type is missing")?.to_owned();
+    let etcd_ports: Vec<u16> =
+        first("ports").unwrap_or_default().split_whitespace().filter_map(|port| port.parse().ok()).collect();
     let mut ports_in_use: Vec<PortInUse> =
-        all("listen").filter_map(listener).chain(all("proc_tcp").filter_map(proc_listener)).collect();
-    ports_in_use.retain(|used| wanted.contains(&used.port));
+        values("listen").filter_map(listener).chain(values("proc_tcp").filter_map(proc_listener)).collect();
+    ports_in_use.retain(|used| etcd_ports.contains(&used.port));
     ports_in_use.sort_by_key(|used| (used.port, used.process.is_none()));
     ports_in_use.dedup_by_key(|used| used.port);
     // What is free, and the whole.
-    let unreadable = |key| format!("{key} is {:?}, which is not a number", one(key).unwrap_or_default());
-    let room = |key, part| {
-        one(key).and_then(|text| product(text.split_whitespace().nth(part)?)).map(Wide).ok_or_else(|| unreadable(key))
+    let unreadable = |key| format!("{key} is {:?}, which is not a number", first(key).unwrap_or_default());
+    let size_of = |key, part| {
+        first(key)
+            .and_then(|text| product(text.split_whitespace().nth(part)?))
+            .map(JsonU64)
+            .ok_or_else(|| unreadable(key))
     };
-    let count = |key| one(key).and_then(|text| text.parse::<u64>().ok()).ok_or_else(|| unreadable(key));
-    let unit_load = one("unit_LoadState").filter(|state| *state != "not-found");
+    let count = |key| first(key).and_then(|text| text.parse::<u64>().ok()).ok_or_else(|| unreadable(key));
+    let unit_load = first("unit_LoadState").filter(|state| *state != "not-found");
     Ok(HostFacts {
-        taken_at: moment.now,
-        hostname: one("hostname").unwrap_or_default().to_owned(),
-        os: one("os").unwrap_or_default().to_owned(),
+        taken_at: clock_sample.started_at,
+        hostname: first("hostname").unwrap_or_default().to_owned(),
+        os: first("os").unwrap_or_default().to_owned(),
         arch: Arch::from_uname(&machine),
         machine,
-        kernel: one("kernel").unwrap_or_default().to_owned(),
-        systemd: one("systemd").and_then(|line| line.split_whitespace().nth(1)?.parse().ok()),
+        kernel: first("kernel").unwrap_or_default().to_owned(),
+        systemd: first("systemd").and_then(|line| line.split_whitespace().nth(1)?.parse().ok()),
         cpus: count("cpus")?.try_into().map_err(|_| unreadable("cpus"))?,
-        memory: Wide(count("memory_kib")?.saturating_mul(1024)),
-        selinux: one("selinux").unwrap_or("absent").to_owned(),
-        selinux_config: one("selinux_config").unwrap_or_default().to_owned(),
-        clock_offset_millis: moment.offset_millis(),
-        root: yes("root"),
-        data_free: room("data_free", 0)?,
-        data_size: room("data_free", 1)?,
-        bin_free: room("bin_free", 0)?,
-        curl: yes("curl"),
-        tar: yes("tar"),
+        memory: JsonU64(count("memory_kib")?.saturating_mul(1024)),
+        selinux: first("selinux").unwrap_or("absent").to_owned(),
+        selinux_config: first("selinux_config").unwrap_or_default().to_owned(),
+        clock_offset_millis: clock_sample.offset_millis(),
+        root: has("root"),
+        data_free: size_of("data_free", 0)?,
+        data_size: size_of("data_free", 1)?,
+        bin_free: size_of("bin_free", 0)?,
+        curl: has("curl"),
+        tar: has("tar"),
         etcd: EtcdFacts {
-            binary_version: one("etcd_version")
+            binary_version: first("etcd_version")
                 .and_then(|line| line.split_whitespace().last()?.parse::<Version>().ok()),
-            binaries: all("binary").filter_map(binary).collect(),
-            unit_active: unit_load.and_then(|_| one("unit_ActiveState")).map(str::to_owned),
-            unit_enabled: one("unit_UnitFileState").is_some_and(|state| state.starts_with("enabled")),
+            binaries: values("binary").filter_map(binary).collect(),
+            unit_active: unit_load.and_then(|_| first("unit_ActiveState")).map(str::to_owned),
+            unit_enabled: first("unit_UnitFileState").is_some_and(|state| state.starts_with("enabled")),
             unit_load: unit_load.map(str::to_owned),
-            unit_path: one("unit_FragmentPath").map(merged_usr),
-            unit_drop_ins: drop_ins(one("unit_DropInPaths").unwrap_or_default(), all("unit_drop_in")),
-            running: yes("running"),
-            user_exists: yes("user"),
-            data_dir_exists: yes("data_dir"),
-            data_dir_has_member: yes("data_member"),
-            data_dir_is_mount: yes("data_mount"),
-            conf_dir_exists: yes("conf_dir"),
-            conf: content(all("conf").next()),
-            unit: content(all("unit").next()),
-            local_unit: content(all("local_unit").next()),
-            packaged: yes("packaged"),
-            drop_in: content(all("drop_in").next()),
+            unit_path: first("unit_FragmentPath").map(merged_usr),
+            unit_drop_ins: drop_ins(first("unit_DropInPaths").unwrap_or_default(), values("unit_drop_in")),
+            running: has("running"),
+            user_exists: has("user"),
+            data_dir_exists: has("data_dir"),
+            data_dir_has_member: has("data_member"),
+            data_dir_is_mount: has("data_mount"),
+            conf_dir_exists: has("conf_dir"),
+            conf: decode_content(values("conf").next()),
+            unit: decode_content(values("unit").next()),
+            local_unit: decode_content(values("local_unit").next()),
+            packaged: has("packaged"),
+            drop_in: decode_content(values("drop_in").next()),
         },
         ports_in_use,
-        addresses: addresses(all("address")),
+        addresses: addresses(values("address")),
         disk: None,
         packages: None,
     })
@@ -132,23 +135,24 @@ fn merged_usr(path: &str) -> String {
 
 /// Those that systemd named, separated by spaces, and those that were found by themselves, each once. Drop-ins of other
 /// directories (`service.d` of all services) are nobody's of etcd.
-fn drop_ins<'a>(named: &'a str, found: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let of_etcd = |path: &&str| path.contains(".service.d/");
-    let mut paths: Vec<String> = named.split_whitespace().chain(found).filter(of_etcd).map(merged_usr).collect();
+fn drop_ins<'a>(reported: &'a str, on_disk: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let is_unit_specific = |path: &&str| path.contains(".service.d/");
+    let mut paths: Vec<String> =
+        reported.split_whitespace().chain(on_disk).filter(is_unit_specific).map(merged_usr).collect();
     paths.sort();
     paths.dedup();
     paths
 }
 
-fn content(encoded: Option<&str>) -> Option<String> {
+fn decode_content(encoded: Option<&str>) -> Option<String> {
     let bytes = BASE64_STANDARD.decode(encoded?).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// A line of `ss -Hltnp`: `LISTEN 0 128 0.0.0.0:22 0.0.0.0:* users:(("sshd",pid=1,fd=3))`.
 fn listener(line: &str) -> Option<PortInUse> {
-    let mut words = line.split_whitespace();
-    let local = words.nth(3)?;
+    let mut fields = line.split_whitespace();
+    let local = fields.nth(3)?;
     let port = local.rsplit_once(':')?.1.parse().ok()?;
     let process =
         line.split_once("users:((\"").and_then(|(_, rest)| rest.split_once('"')).map(|(name, _)| name.to_owned());
@@ -157,29 +161,29 @@ fn listener(line: &str) -> Option<PortInUse> {
 
 /// A line of /proc/net/tcp: `0: 00000000:0016 00000000:0000 0A …`; 0A is LISTEN.
 fn proc_listener(line: &str) -> Option<PortInUse> {
-    let mut words = line.split_whitespace();
-    let local = words.nth(1)?;
-    (words.nth(1)? == "0A").then_some(())?;
+    let mut fields = line.split_whitespace();
+    let local = fields.nth(1)?;
+    (fields.nth(1)? == "0A").then_some(())?;
     let port = u16::from_str_radix(local.rsplit_once(':')?.1, 16).ok()?;
     Some(PortInUse { port, process: None })
 }
 
 /// Addresses that other hosts can use: no loopback, no link-local, each once.
-fn addresses<'a>(found: impl Iterator<Item = &'a str>) -> Vec<String> {
+fn addresses<'a>(candidates: impl Iterator<Item = &'a str>) -> Vec<String> {
     let link_local = |ip: &Ipv6Addr| ip.segments()[0] & 0xffc0 == 0xfe80;
-    let mut own = Vec::new();
-    for text in found {
+    let mut usable = Vec::new();
+    for text in candidates {
         let Ok(ip) = text.split('/').next().unwrap_or_default().parse::<IpAddr>() else { continue };
-        let useful = match &ip {
+        let is_routable = match &ip {
             IpAddr::V4(ip) => !ip.is_loopback() && !ip.is_link_local(),
             IpAddr::V6(ip) => !ip.is_loopback() && !link_local(ip),
         };
         let text = ip.to_string();
-        if useful && !own.contains(&text) {
-            own.push(text);
+        if is_routable && !usable.contains(&text) {
+            usable.push(text);
         }
     }
-    own
+    usable
 }
 
 #[cfg(test)]
@@ -187,14 +191,14 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const MOMENT: Moment = Moment {
-        now: Timestamp(1000),
-        since_now: Duration::from_millis(10),
-        give_or_take: Duration::ZERO,
+    const CLOCK: ClockSample = ClockSample {
+        started_at: Timestamp(1000),
+        elapsed: Duration::from_millis(10),
+        uncertainty: Duration::ZERO,
         host_nanos: None,
     };
 
-    const ANSWER: &str = "root=1
+    const OUTPUT: &str = "root=1
 hostname=lab1
 os=Debian GNU/Linux 12 (bookworm)
 machine=x86_64
@@ -238,8 +242,8 @@ end=1
 ";
 
     #[test]
-    fn a_full_answer_is_read() {
-        let facts = parse(ANSWER, MOMENT).expect("facts");
+    fn parses_complete_output() {
+        let facts = parse(OUTPUT, CLOCK).expect("facts");
         assert_eq!((facts.hostname.as_str(), facts.systemd, facts.cpus), ("lab1", Some(252), 2));
         assert_eq!(facts.arch, Some(Arch::Amd64));
         assert_eq!((facts.memory.0, facts.data_free.0, facts.bin_free.0), (2 << 20, 409_600, 3584));
@@ -265,10 +269,10 @@ end=1
     }
 
     #[test]
-    fn a_bare_host_has_nothing_of_etcd() {
+    fn host_without_etcd_has_default_etcd_facts() {
         let facts = parse(
             "cpus=1\nmemory_kib=1\ndata_free=1*1 1*1\nbin_free=1*1 1*1\nmachine=riscv64\nunit_LoadState=not-found\nunit_ActiveState=inactive\nunit_FragmentPath=\nunit_DropInPaths=\nend=1",
-            MOMENT,
+            CLOCK,
         );
         let facts = facts.expect("facts");
         assert_eq!(facts.etcd, EtcdFacts::default());
@@ -276,36 +280,36 @@ end=1
     }
 
     #[test]
-    fn an_unreadable_number_is_refused() {
+    fn rejects_an_invalid_number() {
         for key in ["cpus", "memory_kib", "data_free", "bin_free"] {
-            let error = parse(&format!("{key}=2.2e+09\n{ANSWER}"), MOMENT).expect_err(key);
+            let error = parse(&format!("{key}=2.2e+09\n{OUTPUT}"), CLOCK).expect_err(key);
             assert!(error.contains(key), "{error}");
         }
     }
 
     #[test]
-    fn a_cut_answer_is_refused() {
-        assert!(parse(ANSWER.strip_suffix("end=1\n").expect("end"), MOMENT).is_err());
-        assert!(parse("end=1", MOMENT).is_err());
+    fn rejects_truncated_output() {
+        assert!(parse(OUTPUT.strip_suffix("end=1\n").expect("end"), CLOCK).is_err());
+        assert!(parse("end=1", CLOCK).is_err());
     }
 
     #[test]
-    fn the_clocks_difference_is_corrected_by_the_way() {
-        let at = |nanos| Moment { host_nanos: Some(nanos), ..MOMENT }.offset_millis();
-        assert_eq!(at(1_010_000_000), 0);
-        assert_eq!(at(1_510_000_000), 500);
-        assert_eq!(at(10_000_000), -1000);
-        let slowly = |nanos| {
-            Moment { host_nanos: Some(nanos), give_or_take: Duration::from_millis(600), ..MOMENT }.offset_millis()
+    fn clock_offset_is_corrected_for_latency() {
+        let offset = |nanos| ClockSample { host_nanos: Some(nanos), ..CLOCK }.offset_millis();
+        assert_eq!(offset(1_010_000_000), 0);
+        assert_eq!(offset(1_510_000_000), 500);
+        assert_eq!(offset(10_000_000), -1000);
+        let slow_offset = |nanos| {
+            ClockSample { host_nanos: Some(nanos), uncertainty: Duration::from_millis(600), ..CLOCK }.offset_millis()
         };
-        assert_eq!([slowly(1_510_000_000), slowly(510_000_000), slowly(2_010_000_000)], [0, 0, 400]);
+        assert_eq!([slow_offset(1_510_000_000), slow_offset(510_000_000), slow_offset(2_010_000_000)], [0, 0, 400]);
     }
 
     proptest! {
         #[test]
-        fn any_answer_is_survived(noise in ".{0,200}", key in "[a-z_]{0,12}") {
-            let _ = parse(&format!("machine=x86_64\n{key}={noise}\nlisten={noise}\nproc_tcp={noise}\nend=1"), MOMENT);
-            let _ = parse(&noise, MOMENT);
+        fn arbitrary_output_does_not_panic(noise in ".{0,200}", key in "[a-z_]{0,12}") {
+            let _ = parse(&format!("machine=x86_64\n{key}={noise}\nlisten={noise}\nproc_tcp={noise}\nend=1"), CLOCK);
+            let _ = parse(&noise, CLOCK);
         }
     }
 }

@@ -1,11 +1,11 @@
 //! One SSH session of a host. The command's output begins after the line [`STARTED`]; a login banner comes before it. If
 //! that line is missing, the command did not start, and the output explains why.
 
-use super::{Host, Sink};
+use super::{Host, OutputSink};
 use crate::{
     classify,
-    command::{Command, Input, Output, STARTED, STDERR_CAP, portable, with_terminal, wrap},
-    connection::Shared,
+    command::{Command, Input, Output, START_MARKER, STDERR_CAP, portable, with_terminal, wrap},
+    connection::SharedConnection,
     error::RemoteError,
 };
 use openssh::{Child, ChildStdin, Session, Stdio};
@@ -15,13 +15,13 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufRead
 
 impl Host {
     /// Runs the wrapped `argv` of `command` with `input`.
-    pub(super) async fn exchange(
+    pub(super) async fn run_session(
         &self,
         command: &Command,
         argv: &[String],
         elevation: Elevation,
         input: Option<&[u8]>,
-        sink: &mut Option<Sink<'_>>,
+        sink: &mut Option<OutputSink<'_>>,
     ) -> Result<Output, RemoteError> {
         let (connection, mut child) = self.spawn(argv, elevation, input.is_some(), &command.name()).await?;
         let stdin = child.stdin().take();
@@ -44,7 +44,8 @@ impl Host {
         let argv = wrap(&command.argv, Elevation::Root, command.deadline, &Input::Channel);
         let _permit = self.session().await?;
         let (connection, mut child) = self.spawn(&argv, Elevation::Root, true, &command.name()).await?;
-        let stdin = child.stdin().take().ok_or_else(|| self.broken(&command.name(), "the session has no input"))?;
+        let stdin =
+            child.stdin().take().ok_or_else(|| self.connection_lost(&command.name(), "the session has no input"))?;
         let mut no_sink = None;
         let finished = self.finish(command, Elevation::Root, connection, child, &mut no_sink);
         let (sent, output) = tokio::join!(send(from, stdin, on_progress), finished);
@@ -59,11 +60,11 @@ impl Host {
         argv: &[String],
         elevation: Elevation,
         with_stdin: bool,
-        what: &str,
-    ) -> Result<(Shared, Child<Shared>), RemoteError> {
+        action: &str,
+    ) -> Result<(SharedConnection, Child<SharedConnection>), RemoteError> {
         let terminal = elevation != Elevation::Root && self.sudo_needs_terminal.load(Ordering::Relaxed);
         let argv = portable(if terminal { with_terminal(argv) } else { argv.to_vec() });
-        let mut second = false;
+        let mut retried = false;
         loop {
             let connection = self.connection().await?;
             let mut command = Session::to_command(connection.clone(), argv[0].as_str());
@@ -74,10 +75,10 @@ impl Host {
                 Ok(child) => return Ok((connection, child)),
                 Err(error) => {
                     self.discard(&connection).await;
-                    if second {
-                        return Err(self.broken(what, error));
+                    if retried {
+                        return Err(self.connection_lost(action, error));
                     }
-                    second = true;
+                    retried = true;
                 }
             }
         }
@@ -88,30 +89,33 @@ impl Host {
         &self,
         command: &Command,
         elevation: Elevation,
-        connection: Shared,
-        mut child: Child<Shared>,
-        sink: &mut Option<Sink<'_>>,
+        connection: SharedConnection,
+        mut child: Child<SharedConnection>,
+        sink: &mut Option<OutputSink<'_>>,
     ) -> Result<Output, RemoteError> {
-        let what = command.name();
+        let action = command.name();
         let (stdout, stderr, mut no_sink) = (child.stdout().take(), child.stderr().take(), None);
         let (stdout, stderr) =
-            tokio::join!(collect(stdout, command.cap, sink), collect(stderr, STDERR_CAP, &mut no_sink));
+            tokio::join!(collect(stdout, command.output_limit, sink), collect(stderr, STDERR_CAP, &mut no_sink));
         let status = match child.wait().await {
             Ok(status) => status.code().unwrap_or(-1),
             // openssh reports status 127 as an error of its own.
             Err(openssh::Error::Remote(_)) => 127,
-            Err(openssh::Error::RemoteProcessTerminated) if connection.0.alive().await => -1,
+            Err(openssh::Error::RemoteProcessTerminated) if connection.0.is_alive().await => -1,
             Err(error) => {
                 self.discard(&connection).await;
-                return Err(self.broken(&what, error));
+                return Err(self.connection_lost(&action, error));
             }
         };
-        let (stdout, stderr) = (stdout.map_err(|e| self.broken(&what, e))?, stderr.map_err(|e| self.broken(&what, e))?);
+        let (stdout, stderr) = (
+            stdout.map_err(|e| self.connection_lost(&action, e))?,
+            stderr.map_err(|e| self.connection_lost(&action, e))?,
+        );
         let (started, truncated) = (stdout.started, stdout.truncated || stderr.truncated);
-        let output = Output { status, truncated, stdout: stdout.kept, stderr: stderr.kept };
+        let output = Output { status, truncated, stdout: stdout.bytes, stderr: stderr.bytes };
         match (started, status) {
             (true, _) => Ok(output),
-            (false, -1) => Err(self.broken(&what, "the session ended before the command started")),
+            (false, -1) => Err(self.connection_lost(&action, "the session ended before the command started")),
             (false, _) => Err(classify::start_failure(&self.target, elevation, &output)),
         }
     }
@@ -136,9 +140,9 @@ async fn send(
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Collected {
+struct CollectedOutput {
     /// The command's output, or the earlier output if the command did not start.
-    kept: Vec<u8>,
+    bytes: Vec<u8>,
     started: bool,
     truncated: bool,
 }
@@ -148,20 +152,20 @@ struct Collected {
 async fn collect(
     from: Option<impl AsyncRead + Unpin>,
     cap: usize,
-    sink: &mut Option<Sink<'_>>,
-) -> io::Result<Collected> {
-    let mut collected = Collected::default();
+    sink: &mut Option<OutputSink<'_>>,
+) -> io::Result<CollectedOutput> {
+    let mut collected = CollectedOutput::default();
     let Some(from) = from else { return Ok(collected) };
     let mut from = BufReader::with_capacity(32 << 10, from);
-    let marker = format!("{STARTED}\n");
-    while !collected.kept.ends_with(marker.as_bytes()) {
+    let marker = format!("{START_MARKER}\n");
+    while !collected.bytes.ends_with(marker.as_bytes()) {
         // Only the end of a long banner is needed.
-        collected.kept.drain(..collected.kept.len().saturating_sub(STDERR_CAP));
-        if (&mut from).take(4096).read_until(b'\n', &mut collected.kept).await? == 0 {
+        collected.bytes.drain(..collected.bytes.len().saturating_sub(STDERR_CAP));
+        if (&mut from).take(4096).read_until(b'\n', &mut collected.bytes).await? == 0 {
             return Ok(collected);
         }
     }
-    collected = Collected { started: true, ..Collected::default() };
+    collected = CollectedOutput { started: true, ..CollectedOutput::default() };
     loop {
         let chunk = from.fill_buf().await?;
         let n = chunk.len();
@@ -171,9 +175,9 @@ async fn collect(
         match sink {
             Some(sink) => sink(chunk),
             None => {
-                let room = cap.saturating_sub(collected.kept.len()).min(n);
-                collected.kept.extend_from_slice(&chunk[..room]);
-                collected.truncated |= room < n;
+                let accepted = cap.saturating_sub(collected.bytes.len()).min(n);
+                collected.bytes.extend_from_slice(&chunk[..accepted]);
+                collected.truncated |= accepted < n;
             }
         }
         from.consume(n);
@@ -186,20 +190,20 @@ mod tests {
 
     #[tokio::test]
     async fn any_banner_is_dropped_and_the_output_is_kept_even_if_it_repeats_the_marker() {
-        let marker = format!("{STARTED}\n").into_bytes();
+        let marker = format!("{START_MARKER}\n").into_bytes();
         let output = [b"\0\xff\r\n", marker.as_slice()].concat();
         for banner in [b"".to_vec(), b"Welcome\n".to_vec(), b"no newline".to_vec(), vec![0xff; (50 << 12) - 5]] {
             let stream = [banner, marker.clone(), output.clone()].concat();
             let collected = collect(Some(stream.as_slice()), 100, &mut None).await.expect("read");
-            assert_eq!(collected, Collected { kept: output.clone(), started: true, truncated: false });
+            assert_eq!(collected, CollectedOutput { bytes: output.clone(), started: true, truncated: false });
         }
     }
 
     #[tokio::test]
     async fn output_without_the_marker_is_kept_for_the_error_and_is_not_streamed() {
         let mut sink = |bytes: &[u8]| assert!(bytes.is_empty(), "{bytes:?}");
-        let sink: Sink<'_> = &mut sink;
+        let sink: OutputSink<'_> = &mut sink;
         let collected = collect(Some(&b"No login\n"[..]), 0, &mut Some(sink)).await.expect("read");
-        assert_eq!(collected, Collected { kept: b"No login\n".to_vec(), ..Collected::default() });
+        assert_eq!(collected, CollectedOutput { bytes: b"No login\n".to_vec(), ..CollectedOutput::default() });
     }
 }

@@ -2,7 +2,7 @@
 //! and is on every server; its exit codes name each failure. Invariant: `.part` becomes the archive by a rename
 //! after its digest was checked and it was synced.
 
-use super::{DigestTrust, Progress, archive_url, expected_digest, parse_sums, sums_url};
+use super::{DigestTrust, DownloadProgress, archive_url, expected_digest, parse_sums, sums_url};
 use crate::{error::RemoteError, proxy};
 use futures::future::join_all;
 use quorate_domain::version::{Arch, Version};
@@ -19,7 +19,7 @@ use tokio::{
     time::timeout,
 };
 
-const PROBES_AT_ONCE: usize = 6;
+const CONCURRENT_PROBES: usize = 6;
 const SEARCH_DEADLINE: Duration = Duration::from_secs(10);
 
 /// An archive on the console's disk.
@@ -42,19 +42,19 @@ pub async fn fetch_digest(base: &str, version: Version, arch: Arch) -> Result<(S
     if let Some(digest) = expected_digest(base, version, arch) {
         return Ok((digest.to_owned(), DigestTrust::Shipped));
     }
-    sum_of(base, version, arch).await.map(|digest| (digest, DigestTrust::Mirror))
+    fetch_listed_digest(base, version, arch).await.map(|digest| (digest, DigestTrust::Mirror))
 }
 
 /// Whether the source holds the archive and can be reached right now; upstream is asked too.
-pub async fn holds(base: &str, version: Version, arch: Arch) -> bool {
-    sum_of(base, version, arch).await.is_ok()
+pub async fn is_available(base: &str, version: Version, arch: Arch) -> bool {
+    fetch_listed_digest(base, version, arch).await.is_ok()
 }
 
 /// The first of `wanted` that the source has. `None` also if the source does not respond in time.
-pub async fn newest_held(base: &str, wanted: &[Version], arch: Arch) -> Option<Version> {
+pub async fn newest_available(base: &str, candidates: &[Version], arch: Arch) -> Option<Version> {
     let search = async {
-        for batch in wanted.chunks(PROBES_AT_ONCE) {
-            let probes = batch.iter().map(async |&version| holds(base, version, arch).await.then_some(version));
+        for batch in candidates.chunks(CONCURRENT_PROBES) {
+            let probes = batch.iter().map(async |&version| is_available(base, version, arch).await.then_some(version));
             if let Some(found) = join_all(probes).await.into_iter().flatten().next() {
                 return Some(found);
             }
@@ -64,11 +64,11 @@ pub async fn newest_held(base: &str, wanted: &[Version], arch: Arch) -> Option<V
     timeout(SEARCH_DEADLINE, search).await.ok().flatten()
 }
 
-async fn sum_of(base: &str, version: Version, arch: Arch) -> Result<String, RemoteError> {
+async fn fetch_listed_digest(base: &str, version: Version, arch: Arch) -> Result<String, RemoteError> {
     let url = sums_url(base, version);
     let mut body = Vec::new();
     let mut curl = start_curl(curl_command(&url, "30"))?;
-    let mut stdout = curl.stdout.take().ok_or_else(|| download(&url, "curl produced no output"))?;
+    let mut stdout = curl.stdout.take().ok_or_else(|| download_error(&url, "curl produced no output"))?;
     (&mut stdout).take(1 << 20).read_to_end(&mut body).await.map_err(RemoteError::local("cannot read from curl"))?;
     drop(stdout);
     finish_curl(&url, curl).await?;
@@ -77,11 +77,11 @@ async fn sum_of(base: &str, version: Version, arch: Arch) -> Result<String, Remo
         .into_iter()
         .find(|(file, _)| *file == name)
         .map(|(_, digest)| digest)
-        .ok_or_else(|| download(&url, &format!("{name} is not listed; check the version and the download URL")))
+        .ok_or_else(|| download_error(&url, &format!("{name} is not listed; check the version and the download URL")))
 }
 
 /// Hosts of one step ask for the same archive at once: the first brings it, the others find it.
-static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+static DOWNLOAD_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// A verified archive in `cache_dir`, downloaded unless it is there. `on_progress` hears how far it is.
 ///
@@ -93,10 +93,10 @@ pub async fn fetch_release(
     version: Version,
     arch: Arch,
     cache_dir: &Path,
-    on_progress: &mut (dyn FnMut(Progress) + Send),
+    on_progress: &mut (dyn FnMut(DownloadProgress) + Send),
 ) -> Result<Release, RemoteError> {
     let (expected, trust) = fetch_digest(base, version, arch).await?;
-    let _others_wait = ONE_AT_A_TIME.lock().await;
+    let _guard = DOWNLOAD_LOCK.lock().await;
     fs::create_dir_all(cache_dir)
         .await
         .map_err(RemoteError::local(format!("cannot create {}", cache_dir.display())))?;
@@ -107,25 +107,25 @@ pub async fn fetch_release(
     }
     let url = archive_url(base, version, arch);
     let part = path.with_extension("part");
-    let found = receive(&url, curl_command(&url, "900"), &part, on_progress).await?;
-    if found != expected {
+    let actual = download_to(&url, curl_command(&url, "900"), &part, on_progress).await?;
+    if actual != expected {
         let _ = fs::remove_file(&part).await;
         let advice = match trust {
             DigestTrust::Shipped => "The archive was modified in transit or replaced upstream: do not use it",
             DigestTrust::Mirror => "The mirror's archive does not match its SHA256SUMS: repair the mirror",
         };
-        return Err(RemoteError::Checksum { url, expected, found, advice });
+        return Err(RemoteError::Checksum { url, expected, found: actual, advice });
     }
     fs::rename(&part, &path).await.map_err(RemoteError::local(format!("cannot rename {}", part.display())))?;
     Ok(Release { path, sha256: expected, trust })
 }
 
 /// Downloads to `part`, synced, and returns the digest of what arrived.
-async fn receive(
+async fn download_to(
     url: &str,
     mut curl: process::Command,
     part: &Path,
-    on_progress: &mut (dyn FnMut(Progress) + Send),
+    on_progress: &mut (dyn FnMut(DownloadProgress) + Send),
 ) -> Result<String, RemoteError> {
     let unwritable = || RemoteError::local(format!("cannot write {}", part.display()));
     let mut file = fs::File::create(part).await.map_err(unwritable())?;
@@ -133,8 +133,8 @@ async fn receive(
     // A proxy's response to CONNECT also has status 200, and must not be mistaken for the server's.
     curl.args(["--include", "--suppress-connect-headers"]);
     let mut curl = start_curl(curl)?;
-    let mut stdout = curl.stdout.take().ok_or_else(|| download(url, "curl produced no output"))?;
-    let mut head = Head::default();
+    let mut stdout = curl.stdout.take().ok_or_else(|| download_error(url, "curl produced no output"))?;
+    let mut headers = HeaderSkipper::default();
     let (mut hash, mut done) = (Sha256::new(), 0u64);
     let mut chunk = vec![0u8; 128 << 10];
     loop {
@@ -142,7 +142,7 @@ async fn receive(
         if n == 0 {
             break;
         }
-        let body = head.strip(&chunk[..n]);
+        let body = headers.strip(&chunk[..n]);
         hash.update(&body);
         done += body.len() as u64;
         if let Err(error) = file.write_all(&body).await {
@@ -150,11 +150,14 @@ async fn receive(
             let _ = curl.kill().await;
             return Err(unwritable()(error));
         }
-        on_progress(Progress { done, total: head.length });
+        on_progress(DownloadProgress { done, total: headers.length });
     }
     finish_curl(url, curl).await?;
-    if let Some(total) = head.length.filter(|total| *total != done) {
-        return Err(download(url, &format!("the download was interrupted after {done} of {total} bytes; try again")));
+    if let Some(total) = headers.length.filter(|total| *total != done) {
+        return Err(download_error(
+            url,
+            &format!("the download was interrupted after {done} of {total} bytes; try again"),
+        ));
     }
     file.flush().await.map_err(unwritable())?;
     file.sync_all().await.map_err(unwritable())?;
@@ -163,16 +166,16 @@ async fn receive(
 
 /// The header blocks before a body (one for each redirect).
 #[derive(Default)]
-struct Head {
+struct HeaderSkipper {
     text: Vec<u8>,
-    over: bool,
+    in_body: bool,
     length: Option<u64>,
 }
 
-impl Head {
+impl HeaderSkipper {
     /// What of `bytes` belongs to the body.
     fn strip(&mut self, bytes: &[u8]) -> Vec<u8> {
-        if self.over {
+        if self.in_body {
             return bytes.to_vec();
         }
         self.text.extend_from_slice(bytes);
@@ -182,7 +185,7 @@ impl Head {
             self.text = rest;
             let status = block.split_whitespace().nth(1).and_then(|code| code.parse::<u16>().ok()).unwrap_or(0);
             if (200..300).contains(&status) {
-                self.over = true;
+                self.in_body = true;
                 self.length = block.lines().find_map(|line| {
                     let (name, value) = line.split_once(':')?;
                     name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse().ok()).flatten()
@@ -216,14 +219,14 @@ async fn finish_curl(url: &str, curl: process::Child) -> Result<(), RemoteError>
     if output.status.success() {
         return Ok(());
     }
-    let said = proxy::redact(String::from_utf8_lossy(&output.stderr).trim());
-    Err(download(url, &explain(output.status.code().unwrap_or(-1), &said)))
+    let stderr = proxy::redact(String::from_utf8_lossy(&output.stderr).trim());
+    Err(download_error(url, &explain_curl_error(output.status.code().unwrap_or(-1), &stderr)))
 }
 
 /// curl's exit codes in words; its manual lists them.
-fn explain(code: i32, said: &str) -> String {
+fn explain_curl_error(code: i32, stderr: &str) -> String {
     let reason = match code {
-        22 if said.contains("404") => "not found; check the version and the download URL",
+        22 if stderr.contains("404") => "not found; check the version and the download URL",
         22 => "the server rejected the request",
         5 | 6 => "the name does not resolve on the console",
         7 => "cannot connect; check the address and the console's network",
@@ -233,10 +236,10 @@ fn explain(code: i32, said: &str) -> String {
         52 | 56 => "connection lost; try again",
         _ => "the download failed",
     };
-    if said.is_empty() { reason.to_owned() } else { format!("{reason} ({said})") }
+    if stderr.is_empty() { reason.to_owned() } else { format!("{reason} ({stderr})") }
 }
 
-fn download(url: &str, detail: &str) -> RemoteError {
+fn download_error(url: &str, detail: &str) -> RemoteError {
     RemoteError::Download { url: url.to_owned(), detail: detail.to_owned() }
 }
 
@@ -260,10 +263,10 @@ mod tests {
     const HEAD: &[u8] = b"HTTP/1.1 302 Found\r\nContent-Length: 9\r\n\r\nHTTP/2 200 \r\ncontent-length: 5\r\n\r\n";
 
     #[test]
-    fn curls_failures_have_words() {
-        assert!(explain(22, "curl: (22) The requested URL returned error: 404").starts_with("not found"));
-        assert!(explain(18, "").contains("interrupted"));
-        assert!(explain(60, "curl: (60) SSL").contains("certificate"));
+    fn explains_curl_exit_codes() {
+        assert!(explain_curl_error(22, "curl: (22) The requested URL returned error: 404").starts_with("not found"));
+        assert!(explain_curl_error(18, "").contains("interrupted"));
+        assert!(explain_curl_error(60, "curl: (60) SSL").contains("certificate"));
     }
 
     #[tokio::test]
@@ -287,7 +290,7 @@ mod tests {
             let mut curl = curl_command(&url, "30");
             curl.args(["--proxytunnel", "--proxy", &proxy, "--noproxy", ""]);
             let mut ignore = |_| {};
-            let (digest, ()) = tokio::join!(receive(&url, curl, &part, &mut ignore), serve);
+            let (digest, ()) = tokio::join!(download_to(&url, curl, &part, &mut ignore), serve);
             assert_eq!(digest.expect("downloaded"), hex::encode(Sha256::digest("archive")), "{reason}");
             assert_eq!(std::fs::read_to_string(&part).expect("the file"), "archive");
         }
@@ -295,16 +298,16 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_body_is_found_however_the_stream_is_cut(at in 0usize..140, other in 0usize..140) {
+        fn finds_the_body_at_any_chunk_boundary(split in 0usize..140, other_split in 0usize..140) {
             let mut stream = HEAD.to_vec();
             stream.extend_from_slice(b"a\r\n\r\nb");
-            let (first, last) = (at.min(other).min(stream.len()), at.max(other).min(stream.len()));
-            let mut head = Head::default();
-            let mut body = head.strip(&stream[..first]);
-            body.extend(head.strip(&stream[first..last]));
-            body.extend(head.strip(&stream[last..]));
+            let (first, last) = (split.min(other_split).min(stream.len()), split.max(other_split).min(stream.len()));
+            let mut headers = HeaderSkipper::default();
+            let mut body = headers.strip(&stream[..first]);
+            body.extend(headers.strip(&stream[first..last]));
+            body.extend(headers.strip(&stream[last..]));
             prop_assert_eq!(body, b"a\r\n\r\nb".to_vec());
-            prop_assert_eq!(head.length, Some(5));
+            prop_assert_eq!(headers.length, Some(5));
         }
     }
 }

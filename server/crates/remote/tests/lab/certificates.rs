@@ -14,56 +14,65 @@ fn certified(ca: &HostCa, target: Target) -> Target {
 }
 
 #[tokio::test]
-async fn a_certificate_lets_in_whatever_the_key_is_also_behind_another_host() {
-    let stage = Stage::new(2).await;
-    let (ca, host) = (HostCa::new(), stage.leased(1));
-    let target = certified(&ca, stage.target(1, "ops"));
-    let bare = stage.console.pool.greet(&target, 10 * SECOND).await.expect_err("it has no certificate");
-    assert!(matches!(bare, RemoteError::HostKeyChanged { .. }), "{bare}");
+async fn certificate_is_accepted_for_any_host_key_and_through_a_jump_host() {
+    let fixture = LabFixture::new(2).await;
+    let (ca, host) = (HostCa::new(), fixture.leased(1));
+    let target = certified(&ca, fixture.target(1, "ops"));
+    let uncertified =
+        fixture.console.pool.verify_host_key(&target, 10 * SECOND).await.expect_err("it has no certificate");
+    assert!(matches!(uncertified, RemoteError::HostKeyChanged { .. }), "{uncertified}");
     for round in ["signed", "keyed anew"] {
-        ca.certify(&stage.lab, host, &format!("db1.corp,{}", host.address), "-5m:+1h").await;
-        stage.console.pool.forget(&target.id).await;
-        stage.console.pool.greet(&target, 10 * SECOND).await.unwrap_or_else(|error| panic!("{round}: {error}"));
-        let entered = stage.console.host(&target).await;
-        assert_eq!(say(&entered, Command::new(["hostname"])).await, host.name, "{round}");
+        ca.certify(&fixture.lab, host, &format!("db1.corp,{}", host.address), "-5m:+1h").await;
+        fixture.console.pool.remove(&target.id).await;
+        fixture
+            .console
+            .pool
+            .verify_host_key(&target, 10 * SECOND)
+            .await
+            .unwrap_or_else(|error| panic!("{round}: {error}"));
+        let ssh_host = fixture.console.host(&target).await;
+        assert_eq!(stdout_of(&ssh_host, Command::new(["hostname"])).await, host.name, "{round}");
     }
-    stage.wall(1, 0).await;
-    stage.console.pool.forget(&target.id).await;
-    let behind = certified(&ca, stage.behind(1, "ops", &stage.target(0, "ops")));
-    stage.console.pool.greet(&behind, 10 * SECOND).await.expect("through the other host");
-    let entered = stage.console.host(&behind).await;
-    assert_eq!(say(&entered, Command::new(["hostname"])).await, host.name);
+    fixture.allow_ssh_only_from(1, 0).await;
+    fixture.console.pool.remove(&target.id).await;
+    let behind = certified(&ca, fixture.target_via(1, "ops", &fixture.target(0, "ops")));
+    fixture.console.pool.verify_host_key(&behind, 10 * SECOND).await.expect("through the other host");
+    let ssh_host = fixture.console.host(&behind).await;
+    assert_eq!(stdout_of(&ssh_host, Command::new(["hostname"])).await, host.name);
 }
 
 /// Why a host that shows a certificate is not let in.
-async fn refused(stage: &Stage, target: &Target) -> RemoteError {
-    let greeted = stage.console.pool.greet(target, 10 * SECOND).await.expect_err("refused");
-    let entered = stage.console.pool.host(target).await.err().expect("refused");
-    assert_eq!(greeted.to_string(), entered.to_string());
-    entered
+async fn rejection(fixture: &LabFixture, target: &Target) -> RemoteError {
+    let verify_error = fixture.console.pool.verify_host_key(target, 10 * SECOND).await.expect_err("refused");
+    let login_error = fixture.console.pool.host(target).await.err().expect("refused");
+    assert_eq!(verify_error.to_string(), login_error.to_string());
+    login_error
 }
 
 #[tokio::test]
-async fn a_certificate_that_does_not_hold_says_why() {
-    let stage = Stage::new(1).await;
-    let (ca, lab, host): (_, &Lab, _) = (HostCa::new(), &stage.lab, stage.leased(0));
-    let target = certified(&ca, stage.target(0, "ops"));
-    for (names, validity, words) in [
+async fn invalid_certificate_is_rejected_with_a_reason() {
+    let fixture = LabFixture::new(1).await;
+    let (ca, lab, host): (_, &Lab, _) = (HostCa::new(), &fixture.lab, fixture.leased(0));
+    let target = certified(&ca, fixture.target(0, "ops"));
+    for (names, validity, expected) in [
         (host.address.as_str(), "-2h:-1h", "has expired"),
         (host.address.as_str(), "+1h:+2h", "is not valid yet"),
         ("db1.corp", "-5m:+1h", "is not valid for"),
     ] {
         ca.certify(lab, host, names, validity).await;
-        let why = refused(&stage, &target).await;
-        assert!(matches!(&why, RemoteError::Certificate { .. }) && why.to_string().contains(words), "{words}: {why}");
+        let error = rejection(&fixture, &target).await;
+        assert!(
+            matches!(&error, RemoteError::Certificate { .. }) && error.to_string().contains(expected),
+            "{expected}: {error}"
+        );
     }
     ca.certify(lab, host, &host.address, "-5m:+1h").await;
     let other = certified(&HostCa::new(), target.clone());
-    assert!(refused(&stage, &other).await.key_changed(), "another authority signed it");
+    assert!(rejection(&fixture, &other).await.is_host_key_changed(), "another authority signed it");
     let key = lab.exec(host, "cat /etc/ssh/ssh_host_ed25519_key.pub").await;
     let mut pinned = target.pinned.clone();
     pinned.push(revoked(key.trim()));
-    let why = refused(&stage, &Target { pinned, ..target.clone() }).await;
-    assert!(why.key_changed(), "its key is revoked: {why}");
-    stage.console.pool.greet(&target, 10 * SECOND).await.expect("it holds");
+    let error = rejection(&fixture, &Target { pinned, ..target.clone() }).await;
+    assert!(error.is_host_key_changed(), "its key is revoked: {error}");
+    fixture.console.pool.verify_host_key(&target, 10 * SECOND).await.expect("it holds");
 }

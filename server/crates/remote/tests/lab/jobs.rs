@@ -15,7 +15,7 @@ async fn wait(host: &Arc<Host>, unit: &str) -> (i32, String) {
     let mut output = Vec::new();
     let end = host.wait_job(unit, 60 * SECOND, &mut |bytes| output.extend_from_slice(bytes)).await.expect("wait");
     let JobState::Exited(end) = end else { panic!("{end:?}") };
-    (end.rc, String::from_utf8_lossy(&output).into_owned())
+    (end.status, String::from_utf8_lossy(&output).into_owned())
 }
 
 async fn clear(host: &Host, unit: &str) {
@@ -24,23 +24,23 @@ async fn clear(host: &Host, unit: &str) {
 
 #[tokio::test]
 async fn a_job_reports_its_output_and_its_status_and_arguments_are_literal() {
-    let stage = Stage::new(1).await;
+    let fixture = LabFixture::new(1).await;
     for user in ["root", "ops", "opspw"] {
-        let host = stage.host(0, user).await;
-        let odd = ["$HOME", "%n", "a\nb", "it's", "$(id)", "", "${x}", "\\"];
+        let host = fixture.host(0, user).await;
+        let special = ["$HOME", "%n", "a\nb", "it's", "$(id)", "", "${x}", "\\"];
         let mut argv = vec!["sh", "-c", "printf '%s|' \"$@\"; id -u >&2; exit 7", "sh"];
-        argv.extend(odd);
+        argv.extend(special);
         let spec = job(&format!("literal-{user}"), &argv);
         clear(&host, &spec.unit).await;
-        assert_eq!(host.job(&spec.unit).await.expect("job"), JobState::Absent);
+        assert_eq!(host.job_state(&spec.unit).await.expect("job"), JobState::Absent);
         assert_eq!(host.start_job(&spec).await.expect("start"), StartedJob::Started);
-        let (rc, output) = wait(&host, &spec.unit).await;
-        assert_eq!((rc, output.as_str()), (7, format!("{}|0\n", odd.join("|")).as_str()), "{user}");
-        let JobState::Exited(end) = host.job(&spec.unit).await.expect("job") else { panic!("not ended") };
-        assert_eq!((end.rc, String::from_utf8_lossy(&end.output).into_owned()), (7, output));
-        assert_eq!(host.start_job(&spec).await.expect("start"), StartedJob::Already);
+        let (status, output) = wait(&host, &spec.unit).await;
+        assert_eq!((status, output.as_str()), (7, format!("{}|0\n", special.join("|")).as_str()), "{user}");
+        let JobState::Exited(end) = host.job_state(&spec.unit).await.expect("job") else { panic!("not ended") };
+        assert_eq!((end.status, String::from_utf8_lossy(&end.output).into_owned()), (7, output));
+        assert_eq!(host.start_job(&spec).await.expect("start"), StartedJob::AlreadyStarted);
         clear(&host, &spec.unit).await;
-        assert_eq!(host.job(&spec.unit).await.expect("job"), JobState::Absent);
+        assert_eq!(host.job_state(&spec.unit).await.expect("job"), JobState::Absent);
     }
 }
 
@@ -50,49 +50,49 @@ async fn a_job_outlives_the_console_and_is_never_started_twice() {
         "outlives",
         &["sh", "-c", "echo ran >>/srv/outlives; while [ ! -e /srv/go-on ]; do sleep 0.05; done; echo done"],
     );
-    let (stage, host) = connected("ops").await;
-    say(&host, sh("rm -f /srv/outlives /srv/go-on")).await;
+    let (fixture, host) = connected("ops").await;
+    stdout_of(&host, sh("rm -f /srv/outlives /srv/go-on")).await;
     clear(&host, &spec.unit).await;
     let starts = futures::future::join_all((0..6).map(|_| host.start_job(&spec))).await;
     let started = starts.into_iter().map(|s| s.expect("start")).filter(|s| *s == StartedJob::Started).count();
     assert_eq!(started, 1);
-    stage.console.pool.close().await;
+    fixture.console.pool.close().await;
     drop(host);
-    let console = Console::new(&stage.key).await;
-    let host = console.host(&stage.target(0, "ops")).await;
-    assert_eq!(host.job(&spec.unit).await.expect("job"), JobState::Running);
-    assert_eq!(host.start_job(&spec).await.expect("start"), StartedJob::Already);
-    let runs = host.clear_job(&spec.unit).await.expect_err("runs");
-    assert!(matches!(runs, RemoteError::JobRuns { .. }), "{runs}");
+    let console = TestConsole::new(&fixture.key).await;
+    let host = console.host(&fixture.target(0, "ops")).await;
+    assert_eq!(host.job_state(&spec.unit).await.expect("job"), JobState::Running);
+    assert_eq!(host.start_job(&spec).await.expect("start"), StartedJob::AlreadyStarted);
+    let still_running = host.clear_job(&spec.unit).await.expect_err("runs");
+    assert!(matches!(still_running, RemoteError::JobStillRunning { .. }), "{still_running}");
     let short = host.wait_job(&spec.unit, SECOND / 2, &mut |_| {}).await.expect("wait");
     assert_eq!(short, JobState::Running);
-    say(&host, sh("touch /srv/go-on")).await;
+    stdout_of(&host, sh("touch /srv/go-on")).await;
     assert_eq!(wait(&host, &spec.unit).await, (0, "done\n".to_owned()));
-    assert_eq!(host.start_job(&spec).await.expect("start"), StartedJob::Already);
-    assert_eq!(say(&host, sh("cat /srv/outlives")).await, "ran");
+    assert_eq!(host.start_job(&spec).await.expect("start"), StartedJob::AlreadyStarted);
+    assert_eq!(stdout_of(&host, sh("cat /srv/outlives")).await, "ran");
     clear(&host, &spec.unit).await;
 }
 
 #[tokio::test]
-async fn waiting_goes_on_over_a_broken_connection() {
+async fn waiting_for_a_job_survives_a_broken_connection() {
     let (_stage, host) = connected("root").await;
     let spec = job("broken", &["sh", "-c", "i=0; while [ $i -lt 30 ]; do echo line $i; i=$((i+1)); sleep 0.1; done"]);
     clear(&host, &spec.unit).await;
     host.start_job(&spec).await.expect("start");
-    let cutter = async {
+    let disconnect = async {
         for _ in 0..3 {
             until(10 * SECOND, "some lines", async || host.run(sh("true")).await.is_ok()).await;
-            cut(&host).await;
+            kill_connection(&host).await;
         }
     };
-    let ((rc, output), ()) = tokio::join!(wait(&host, &spec.unit), cutter);
+    let ((status, output), ()) = tokio::join!(wait(&host, &spec.unit), disconnect);
     let expected: String = (0..30).map(|i| format!("line {i}\n")).collect();
-    assert_eq!((rc, output), (0, expected));
+    assert_eq!((status, output), (0, expected));
     clear(&host, &spec.unit).await;
 }
 
 #[tokio::test]
-async fn a_jobs_deadline_ends_it() {
+async fn job_is_killed_at_its_deadline() {
     let (_stage, host) = connected("ops").await;
     let spec = JobSpec { deadline: SECOND / 2, ..job("late", &["sleep", "300"]) };
     clear(&host, &spec.unit).await;
@@ -103,51 +103,51 @@ async fn a_jobs_deadline_ends_it() {
 
 #[tokio::test]
 async fn a_job_that_vanished_is_lost_and_not_started_again() {
-    let (stage, host) = connected("ops").await;
+    let (fixture, host) = connected("ops").await;
     let (killed, rebooted) = (job("killed", &["sleep", "300"]), job("rebooted", &["sleep", "300"]));
     for spec in [&killed, &rebooted] {
         host.start_job(spec).await.expect("start");
-        assert_eq!(host.job(&spec.unit).await.expect("job"), JobState::Running);
+        assert_eq!(host.job_state(&spec.unit).await.expect("job"), JobState::Running);
     }
-    say(&host, Command::new(["systemctl", "kill", "--signal=KILL", &killed.unit]).root()).await;
+    stdout_of(&host, Command::new(["systemctl", "kill", "--signal=KILL", &killed.unit]).root()).await;
     let end = host.wait_job(&killed.unit, 30 * SECOND, &mut |_| {}).await.expect("wait");
     assert_eq!(end, JobState::Lost);
-    stage.lab.kill(stage.leased(0)).await;
-    stage.lab.start(stage.leased(0)).await;
+    fixture.lab.kill(fixture.leased(0)).await;
+    fixture.lab.start(fixture.leased(0)).await;
     until(30 * SECOND, "the host answers", async || host.run(Command::new(["true"])).await.is_ok()).await;
-    assert_eq!(host.job(&rebooted.unit).await.expect("job"), JobState::Lost);
-    assert_eq!(host.start_job(&rebooted).await.expect("start"), StartedJob::Already);
-    assert_eq!(host.job(&rebooted.unit).await.expect("job"), JobState::Lost);
+    assert_eq!(host.job_state(&rebooted.unit).await.expect("job"), JobState::Lost);
+    assert_eq!(host.start_job(&rebooted).await.expect("start"), StartedJob::AlreadyStarted);
+    assert_eq!(host.job_state(&rebooted.unit).await.expect("job"), JobState::Lost);
     host.clear_job(&rebooted.unit).await.expect("clear");
-    assert_eq!(host.job(&rebooted.unit).await.expect("job"), JobState::Absent);
+    assert_eq!(host.job_state(&rebooted.unit).await.expect("job"), JobState::Absent);
 }
 
 #[tokio::test]
-async fn a_job_of_the_first_release_is_found_and_new_jobs_avoid_the_data_directory_of_a_console() {
-    let stage = Stage::new(1).await;
-    let (host, leased) = (stage.host(0, "ops").await, stage.leased(0));
+async fn finds_legacy_jobs_and_keeps_new_jobs_out_of_the_console_data_dir() {
+    let fixture = LabFixture::new(1).await;
+    let (host, leased) = (fixture.host(0, "ops").await, fixture.leased(0));
     let new = job("new", &["true"]);
     host.start_job(&new).await.expect("start");
     assert_eq!(wait(&host, &new.unit).await.0, 0);
-    assert_eq!(stage.lab.exec(leased, "ls -d /var/lib/quorate*").await.trim(), "/var/lib/quorate-host");
+    assert_eq!(fixture.lab.exec(leased, "ls -d /var/lib/quorate*").await.trim(), "/var/lib/quorate-host");
 
     let old = job("old", &["false"]);
     let dir = format!("/var/lib/quorate/jobs/{}", old.unit);
-    stage.lab.exec(leased, &format!("mkdir -p {dir} && echo 003 >{dir}/rc && echo done >{dir}/out")).await;
-    assert_eq!(host.start_job(&old).await.expect("start"), StartedJob::Already);
-    assert!(matches!(host.job(&old.unit).await.expect("job"), JobState::Exited(end) if end.rc == 3));
+    fixture.lab.exec(leased, &format!("mkdir -p {dir} && echo 003 >{dir}/rc && echo done >{dir}/out")).await;
+    assert_eq!(host.start_job(&old).await.expect("start"), StartedJob::AlreadyStarted);
+    assert!(matches!(host.job_state(&old.unit).await.expect("job"), JobState::Exited(end) if end.status == 3));
     assert_eq!(wait(&host, &old.unit).await, (3, "done\n".to_owned()));
     host.clear_job(&old.unit).await.expect("clear");
-    assert_eq!(stage.lab.exec(leased, "ls /var/lib/quorate/jobs").await, "");
+    assert_eq!(fixture.lab.exec(leased, "ls /var/lib/quorate/jobs").await, "");
 }
 
 #[tokio::test]
 async fn a_download_job_gets_the_proxy_variables_of_the_login_and_leaves_no_password_behind() {
-    let stage = Stage::new(1).await;
-    let (leased, proxy) = (stage.leased(0), "http://u:proxy-password@127.0.0.1:9");
-    stage.lab.exec(leased, &format!("echo https_proxy={proxy} >>/etc/environment")).await;
+    let fixture = LabFixture::new(1).await;
+    let (leased, proxy) = (fixture.leased(0), "http://u:proxy-password@127.0.0.1:9");
+    fixture.lab.exec(leased, &format!("echo https_proxy={proxy} >>/etc/environment")).await;
     for user in ["root", "ops", "opspw"] {
-        let host = stage.host(0, user).await;
+        let host = fixture.host(0, user).await;
         for (use_proxy, expected) in [(true, proxy), (false, "")] {
             let name = format!("proxy-{user}-{use_proxy}");
             let spec = JobSpec { use_proxy, ..job(&name, &["sh", "-c", "printf %s \"$https_proxy\""]) };
@@ -156,5 +156,5 @@ async fn a_download_job_gets_the_proxy_variables_of_the_login_and_leaves_no_pass
         }
     }
     let traces = "grep -r --exclude=out proxy-password /var/lib/quorate-host; journalctl | grep proxy-password; true";
-    assert_eq!(stage.lab.exec(leased, traces).await, "");
+    assert_eq!(fixture.lab.exec(leased, traces).await, "");
 }

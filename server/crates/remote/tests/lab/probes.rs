@@ -3,7 +3,7 @@
 use super::support::*;
 use quorate_domain::{
     Timestamp,
-    host::{EtcdFacts, PortReach},
+    host::{EtcdFacts, PortReachability},
     version::Arch,
 };
 use quorate_remote::{Command, disk, facts, ports};
@@ -17,12 +17,12 @@ fn now() -> Timestamp {
 }
 
 #[tokio::test]
-async fn a_fresh_host_is_described() {
-    let stage = Stage::new(1).await;
+async fn gathers_the_facts_of_a_fresh_host() {
+    let fixture = LabFixture::new(1).await;
     for user in ["root", "ops", "opspw", "guest"] {
-        let host = stage.host(0, user).await;
+        let host = fixture.host(0, user).await;
         let facts = facts::gather(&host, "/var/lib/etcd", &[22, 2379, 2380], now()).await.expect("facts");
-        assert_eq!((facts.hostname.as_str(), facts.root), (stage.leased(0).name.as_str(), user != "guest"), "{user}");
+        assert_eq!((facts.hostname.as_str(), facts.root), (fixture.leased(0).name.as_str(), user != "guest"), "{user}");
         assert_eq!((facts.arch, facts.systemd), (Arch::from_uname(&facts.machine), Some(252)));
         assert!(facts.os.contains("Debian") && facts.cpus > 0 && facts.memory.0 > 1 << 28);
         assert_eq!((facts.selinux.as_str(), facts.selinux_config.as_str()), ("absent", ""));
@@ -34,7 +34,7 @@ async fn a_fresh_host_is_described() {
                 && facts.curl
                 && facts.tar
         );
-        assert_eq!(facts.addresses, [stage.address(0)]);
+        assert_eq!(facts.addresses, [fixture.address(0)]);
         assert_eq!(facts.etcd, EtcdFacts::default());
         assert_eq!(facts.ports_in_use.len(), 1);
         let ssh = &facts.ports_in_use[0];
@@ -43,15 +43,19 @@ async fn a_fresh_host_is_described() {
 }
 
 #[tokio::test]
-async fn what_the_lab_cannot_be_is_read_from_replaced_programs() {
-    let (stage, host) = connected("ops").await;
-    stage
+async fn gathers_arch_selinux_and_clock_facts_from_fake_programs() {
+    let (fixture, host) = connected("ops").await;
+    fixture
         .lab
-        .fake_program(stage.leased(0), "uname", "case $1 in -m) echo riscv64 ;; *) exec /usr/bin/uname \"$@\" ;; esac")
+        .fake_program(
+            fixture.leased(0),
+            "uname",
+            "case $1 in -m) echo riscv64 ;; *) exec /usr/bin/uname \"$@\" ;; esac",
+        )
         .await;
-    stage.lab.fake_program(stage.leased(0), "getenforce", "echo Enforcing").await;
-    stage.lab.fake_program(stage.leased(0), "date", "exec /usr/bin/date -d '90 seconds' \"$@\"").await;
-    say(&host, sh("mkdir -p /etc/selinux /etc/etcd /var/lib/etcd/member; echo SELINUX=enforcing >/etc/selinux/config; echo 'name: x' >/etc/etcd/etcd.conf")).await;
+    fixture.lab.fake_program(fixture.leased(0), "getenforce", "echo Enforcing").await;
+    fixture.lab.fake_program(fixture.leased(0), "date", "exec /usr/bin/date -d '90 seconds' \"$@\"").await;
+    stdout_of(&host, sh("mkdir -p /etc/selinux /etc/etcd /var/lib/etcd/member; echo SELINUX=enforcing >/etc/selinux/config; echo 'name: x' >/etc/etcd/etcd.conf")).await;
     let facts = facts::gather(&host, "/var/lib/etcd", &[2379], now()).await;
     let facts = facts.expect("facts");
     assert_eq!((facts.machine.as_str(), facts.arch), ("riscv64", None));
@@ -62,36 +66,37 @@ async fn what_the_lab_cannot_be_is_read_from_replaced_programs() {
 }
 
 #[tokio::test]
-async fn what_would_change_the_unit_is_seen() {
+async fn facts_include_drop_ins_and_masked_units() {
     let (_stage, host) = connected("ops").await;
     let override_conf = "/etc/systemd/system/etcd.service.d/override.conf";
-    say(&host, sh(&format!("echo '[Service]' | install -D -m 0644 /dev/stdin {override_conf}"))).await;
+    stdout_of(&host, sh(&format!("echo '[Service]' | install -D -m 0644 /dev/stdin {override_conf}"))).await;
     let etcd = facts::gather(&host, "/var/lib/etcd", &[], now()).await.expect("facts").etcd;
     assert_eq!((etcd.unit_load, etcd.unit_path), (None, None), "a drop-in alone is no unit");
     assert_eq!(etcd.unit_drop_ins, [override_conf]);
     let unit = "/etc/systemd/system/etcd.service";
-    say(&host, sh(&format!("printf '[Service]\\nExecStart=/bin/true\\n' >{unit}; systemctl daemon-reload"))).await;
+    stdout_of(&host, sh(&format!("printf '[Service]\\nExecStart=/bin/true\\n' >{unit}; systemctl daemon-reload")))
+        .await;
     let etcd = facts::gather(&host, "/var/lib/etcd", &[], now()).await.expect("facts").etcd;
     assert_eq!((etcd.unit_load.as_deref(), etcd.unit_path.as_deref()), (Some("loaded"), Some(unit)));
     assert_eq!(etcd.unit_drop_ins, [override_conf]);
-    say(&host, sh(&format!("rm {unit}; systemctl mask etcd.service"))).await;
+    stdout_of(&host, sh(&format!("rm {unit}; systemctl mask etcd.service"))).await;
     let etcd = facts::gather(&host, "/var/lib/etcd", &[], now()).await.expect("facts").etcd;
     assert_eq!(etcd.unit_load.as_deref(), Some("masked"));
 }
 
 #[tokio::test]
 async fn ports_are_open_refused_filtered_or_without_a_route() {
-    let stage = Stage::new(3).await;
-    let host = stage.host(0, "ops").await;
-    let nowhere = [("10.99.0.1".to_owned(), 22), ("nosuch.invalid".to_owned(), 22)];
-    let mut targets = vec![(stage.address(1), 22), (stage.address(1), 2380), (stage.address(2), 22)];
-    targets.extend(nowhere);
-    use PortReach::{Filtered, NoRoute, Open, Refused};
+    let fixture = LabFixture::new(3).await;
+    let host = fixture.host(0, "ops").await;
+    let unroutable = [("10.99.0.1".to_owned(), 22), ("nosuch.invalid".to_owned(), 22)];
+    let mut targets = vec![(fixture.address(1), 22), (fixture.address(1), 2380), (fixture.address(2), 22)];
+    targets.extend(unroutable);
+    use PortReachability::{Filtered, NoRoute, Open, Refused};
     assert_eq!(ports::probe(&host, &targets).await.expect("probe"), [Open, Refused, Open, NoRoute, NoRoute]);
-    stage.lab.partition(stage.leased(2), &[stage.leased(0)]).await;
-    let cut = ports::probe(&host, &targets).await;
-    stage.lab.heal(stage.leased(2)).await;
-    assert_eq!(cut.expect("probe"), [Open, Refused, Filtered, NoRoute, NoRoute]);
+    fixture.lab.partition(fixture.leased(2), &[fixture.leased(0)]).await;
+    let partitioned = ports::probe(&host, &targets).await;
+    fixture.lab.heal(fixture.leased(2)).await;
+    assert_eq!(partitioned.expect("probe"), [Open, Refused, Filtered, NoRoute, NoRoute]);
     assert_eq!(ports::probe(&host, &[]).await.expect("probe"), []);
 }
 
@@ -101,8 +106,8 @@ async fn the_disk_is_timed_but_never_under_a_running_etcd() {
     let latency = disk::measure(&host, "/var/lib/etcd/not/there/yet").await.expect("measure").expect("timed");
     assert_eq!(latency.dir, "/var/lib/etcd/not/there/yet");
     assert!(latency.writes == 50 && latency.mean_micros > 0 && latency.max_micros >= latency.mean_micros);
-    assert_eq!(say(&host, sh("find / -xdev -name '.quorate-probe*'")).await, "");
-    say(&host, sh("cp /usr/bin/sleep /srv/etcd")).await;
+    assert_eq!(stdout_of(&host, sh("find / -xdev -name '.quorate-probe*'")).await, "");
+    stdout_of(&host, sh("cp /usr/bin/sleep /srv/etcd")).await;
     let running = host.run(Command::new(["/srv/etcd", "60"]).deadline(Duration::from_secs(60)));
     let measured = async {
         until(Duration::from_secs(5), "it runs", async || {
@@ -111,9 +116,9 @@ async fn the_disk_is_timed_but_never_under_a_running_etcd() {
         .await;
         let measured = disk::measure(&host, "/var/lib/etcd").await;
         let facts = facts::gather(&host, "/var/lib/etcd", &[], now()).await.expect("facts");
-        say(&host, Command::new(["pkill", "-x", "etcd"]).root()).await;
+        stdout_of(&host, Command::new(["pkill", "-x", "etcd"]).root()).await;
         (measured, facts.etcd.running)
     };
-    let (_, (measured, seen)) = tokio::join!(running, measured);
-    assert_eq!((measured.expect("measure"), seen), (None, true));
+    let (_, (measured, etcd_running)) = tokio::join!(running, measured);
+    assert_eq!((measured.expect("measure"), etcd_running), (None, true));
 }

@@ -4,7 +4,7 @@ use super::support::archive;
 use quorate_domain::version::{Arch, Version};
 use quorate_remote::{
     RemoteError,
-    releases::{DigestTrust, Progress, Release, fetch_release},
+    releases::{DigestTrust, DownloadProgress, Release, fetch_release},
 };
 use std::{fs, path::Path};
 use tokio::{
@@ -13,37 +13,37 @@ use tokio::{
 };
 
 const MIRROR: &str = "http://10.77.0.1:8000";
-const GUIDE: Version = Version::new(3, 5, 16);
+const VERSION: Version = Version::new(3, 5, 16);
 
-async fn fetch(base: &str, version: Version, dir: &Path) -> (Result<Release, RemoteError>, Vec<Progress>) {
-    let mut seen = Vec::new();
-    let release = fetch_release(base, version, Arch::Amd64, dir, &mut |progress| seen.push(progress)).await;
-    (release, seen)
+async fn fetch(base: &str, version: Version, dir: &Path) -> (Result<Release, RemoteError>, Vec<DownloadProgress>) {
+    let mut updates = Vec::new();
+    let release = fetch_release(base, version, Arch::Amd64, dir, &mut |progress| updates.push(progress)).await;
+    (release, updates)
 }
 
 #[tokio::test]
-async fn an_archive_is_verified_and_kept() {
+async fn archive_is_verified_and_cached() {
     let size = fs::metadata(archive()).expect("the mirror's archive").len();
     let dir = tempfile::tempdir().expect("dir");
-    let (release, seen) = fetch(MIRROR, GUIDE, dir.path()).await;
+    let (release, updates) = fetch(MIRROR, VERSION, dir.path()).await;
     let release = release.expect("release");
     assert_eq!(release.trust, DigestTrust::Mirror);
     assert_eq!(fs::metadata(&release.path).expect("file").len(), size);
-    assert_eq!(seen.last(), Some(&Progress { done: size, total: Some(size) }));
-    let (again, seen) = fetch(MIRROR, GUIDE, dir.path()).await;
-    assert_eq!((again.expect("cached"), seen.len()), (release.clone(), 0));
+    assert_eq!(updates.last(), Some(&DownloadProgress { done: size, total: Some(size) }));
+    let (again, updates) = fetch(MIRROR, VERSION, dir.path()).await;
+    assert_eq!((again.expect("cached"), updates.len()), (release.clone(), 0));
     fs::write(&release.path, b"rotten").expect("write");
-    let (again, seen) = fetch(MIRROR, GUIDE, dir.path()).await;
-    assert!(again.expect("again") == release && !seen.is_empty());
+    let (again, updates) = fetch(MIRROR, VERSION, dir.path()).await;
+    assert!(again.expect("again") == release && !updates.is_empty());
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_said() {
+async fn reports_a_missing_release_and_an_unreachable_mirror() {
     let dir = tempfile::tempdir().expect("dir");
     let (missing, _) = fetch(MIRROR, Version::new(3, 9, 9), dir.path()).await;
     let missing = missing.expect_err("missing").to_string();
     assert!(missing.contains("not found; check the version") && missing.contains("v3.9.9"), "{missing}");
-    let (closed, _) = fetch("http://10.77.0.1:9", GUIDE, dir.path()).await;
+    let (closed, _) = fetch("http://10.77.0.1:9", VERSION, dir.path()).await;
     let closed = closed.expect_err("closed").to_string();
     assert!(closed.contains("cannot connect"), "{closed}");
 }
@@ -68,16 +68,17 @@ async fn serve(sums: String, archive: &'static [u8], length: usize) -> String {
 }
 
 #[tokio::test]
-async fn a_cut_download_and_a_wrong_archive_are_refused() {
+async fn rejects_a_truncated_download_and_a_wrong_archive() {
     let sums = format!("{}  etcd-v3.5.16-linux-amd64.tar.gz\n", "0".repeat(64));
     let dir = tempfile::tempdir().expect("dir");
-    let cut = fetch(&serve(sums.clone(), b"half", 8).await, GUIDE, dir.path()).await.0.expect_err("cut").to_string();
-    assert!(cut.contains("was interrupted"), "{cut}");
-    let wrong = fetch(&serve(sums.clone(), b"wrong", 5).await, GUIDE, dir.path()).await.0.expect_err("wrong");
+    let truncated =
+        fetch(&serve(sums.clone(), b"half", 8).await, VERSION, dir.path()).await.0.expect_err("cut").to_string();
+    assert!(truncated.contains("was interrupted"), "{truncated}");
+    let wrong = fetch(&serve(sums.clone(), b"wrong", 5).await, VERSION, dir.path()).await.0.expect_err("wrong");
     assert!(matches!(&wrong, RemoteError::Checksum { expected, .. } if expected.starts_with("000")), "{wrong}");
-    let other = fetch(&serve("nothing\n".into(), b"", 0).await, GUIDE, dir.path()).await.0.expect_err("no sum");
+    let other = fetch(&serve("nothing\n".into(), b"", 0).await, VERSION, dir.path()).await.0.expect_err("no sum");
     assert!(other.to_string().contains("is not listed"), "{other}");
-    let whole =
+    let archives =
         fs::read_dir(dir.path()).expect("dir").flatten().filter(|e| e.path().extension().is_some_and(|x| x == "gz"));
-    assert_eq!(whole.count(), 0);
+    assert_eq!(archives.count(), 0);
 }

@@ -2,69 +2,70 @@
 
 use super::support::*;
 use quorate_domain::Timestamp;
-use quorate_remote::{Command, PushTo, PutFile, RemoteError, facts};
+use quorate_remote::{Command, FileDestination, PutFile, RemoteError, facts};
 use std::time::Duration;
 
 #[tokio::test]
-async fn csh_hands_on_every_argument_as_it_is() {
-    let stage = Stage::new(1).await;
-    stage.lab.exec(stage.leased(0), "usermod -s /bin/tcsh ops && usermod -s /bin/tcsh opspw").await;
-    let odd = ["", "a\nb", "\\n", "it's \"$(id)\" `id`", "!!", "a!b\\!", "$HOME ~ {a,b} *", "ü🦀"];
+async fn arguments_arrive_literally_with_tcsh() {
+    let fixture = LabFixture::new(1).await;
+    fixture.lab.exec(fixture.leased(0), "usermod -s /bin/tcsh ops && usermod -s /bin/tcsh opspw").await;
+    let special = ["", "a\nb", "\\n", "it's \"$(id)\" `id`", "!!", "a!b\\!", "$HOME ~ {a,b} *", "ü🦀"];
     for login in ["ops", "opspw"] {
-        let host = stage.host(0, login).await;
-        let shell = say(&host, Command::new(["sh", "-c", "ps -o comm= -p $PPID"])).await;
+        let host = fixture.host(0, login).await;
+        let shell = stdout_of(&host, Command::new(["sh", "-c", "ps -o comm= -p $PPID"])).await;
         assert!(!shell.is_empty());
         for root in [false, true, true] {
-            let printed = host.run_ok(Command::new(["printf", "%s|"]).args(odd).root_if(root)).await.expect("printf");
-            assert_eq!(printed.text(), odd.map(|arg| format!("{arg}|")).concat(), "{login} {root}");
+            let printed =
+                host.run_ok(Command::new(["printf", "%s|"]).args(special).root_if(root)).await.expect("printf");
+            assert_eq!(printed.text(), special.map(|arg| format!("{arg}|")).concat(), "{login} {root}");
         }
         let put = PutFile { path: "/root/odd's file", owner: "root", group: "root", mode: 0o600, content: b"here\n" };
         host.put_file(&put).await.expect("put");
         assert_eq!(host.read_file(put.path, 100, true).await.expect("read").expect("there").bytes, put.content);
         let facts = facts::gather(&host, "/var/lib/etcd", &[2379], Timestamp(0)).await.expect("facts");
-        assert_eq!((facts.root, facts.hostname.as_str()), (true, stage.leased(0).name.as_str()));
+        assert_eq!((facts.root, facts.hostname.as_str()), (true, fixture.leased(0).name.as_str()));
     }
 }
 
 #[tokio::test]
 async fn banners_and_requiretty_leave_data_and_status_intact() {
-    let stage = Stage::new(1).await;
-    let (lab, leased) = (&stage.lab, stage.leased(0));
+    let fixture = LabFixture::new(1).await;
+    let (lab, leased) = (&fixture.lab, fixture.leased(0));
     lab.exec(leased, include_str!("../../../../../end2end/lab/company-host.sh")).await;
-    lab.authorize(&stage.key.describe().ecdsa_public_key).await;
+    lab.authorize(&fixture.key.describe().ecdsa_public_key).await;
     lab.fake_program(leased, "local-tool", "umask").await;
-    let data = noise(11, 1 << 20);
-    let local = stage.console.dir.path().join("data");
+    let data = random_bytes(11, 1 << 20);
+    let local = fixture.console.dir.path().join("data");
     std::fs::write(&local, &data).expect("a file");
     let deadline = Duration::from_secs(60);
     for login in ["ops", "opspw"] {
-        let host = stage.host(0, login).await;
+        let host = fixture.host(0, login).await;
         // The first root command has its own session, and the second uses the root shell.
         for root in [false, true, true] {
             let echo = Command::script("cat; printf '%s' \"$1\" >&2; exit 3", &["it's\r\n"]).stdin(data.clone());
-            let output = host.run(echo.root_if(root).cap(2 << 20)).await.expect("cat");
+            let output = host.run(echo.root_if(root).output_limit(2 << 20)).await.expect("cat");
             assert_eq!((output.status, &*output.error_text()), (3, "it's\r\n"), "{login} {root}");
             assert!(output.stdout == data, "{login} {root}: {} bytes", output.stdout.len());
         }
-        assert_eq!(say(&host, Command::new(["local-tool"]).root()).await, "0022");
+        assert_eq!(stdout_of(&host, Command::new(["local-tool"]).root()).await, "0022");
 
-        let to = PushTo { path: "/root/data", owner: "root", group: "root", mode: 0o600 };
+        let to = FileDestination { path: "/root/data", owner: "root", group: "root", mode: 0o600 };
         host.push_file(&local, &to, deadline, &mut |_| {}).await.expect("push");
         let sent = format!("/var/tmp/{login}");
         host.send_file(&local, &sent, deadline).await.expect("send");
         let (mut streamed, read) = (Vec::new(), Command::new(["cat", to.path, &sent]).root());
         host.run_streaming(read, &mut |bytes| streamed.extend_from_slice(bytes)).await.expect("cat");
         assert!(streamed == data.repeat(2), "{login}: {} bytes", streamed.len());
-        assert_eq!(greeting(&host.tunnel("127.0.0.1", 22).await.expect("tunnel")).await, "SSH-2.0");
+        assert_eq!(read_banner(&host.tunnel("127.0.0.1", 22).await.expect("tunnel")).await, "SSH-2.0");
     }
 
     lab.exec(leased, "rm /usr/bin/script").await;
-    let host = stage.host(0, "ops").await;
+    let host = fixture.host(0, "ops").await;
     let no_script = host.run_streaming(Command::new(["id"]).root(), &mut |_| {}).await.expect_err("no terminal");
-    assert!(matches!(no_script, RemoteError::SudoWantsTerminal { .. }), "{no_script}");
+    assert!(matches!(no_script, RemoteError::SudoRequiresTty { .. }), "{no_script}");
 
     lab.exec(leased, "usermod -s /usr/sbin/nologin guest").await;
-    let guest = stage.host(0, "guest").await;
+    let guest = fixture.host(0, "guest").await;
     let no_shell = facts::gather(&guest, "/var/lib/etcd", &[2379], Timestamp(0)).await.expect_err("no shell");
-    assert!(matches!(&no_shell, RemoteError::NoShell { said, .. } if said.contains("not available")), "{no_shell}");
+    assert!(matches!(&no_shell, RemoteError::NoShell { output, .. } if output.contains("not available")), "{no_shell}");
 }

@@ -15,19 +15,19 @@ use tokio::{io::AsyncReadExt, net::UnixStream};
 pub use quorate_testkit::until::until;
 
 /// Leased hosts and a console that they accept.
-pub struct Stage {
+pub struct LabFixture {
     pub lab: Lab,
     pub key: ConsoleKey,
-    pub console: Console,
+    pub console: TestConsole,
 }
 
 /// A pool in a directory of its own.
-pub struct Console {
+pub struct TestConsole {
     pub pool: HostPool,
     pub dir: TempDir,
 }
 
-impl Console {
+impl TestConsole {
     pub async fn new(key: &ConsoleKey) -> Self {
         let dir = tempfile::Builder::new().prefix("q").tempdir_in("/tmp").expect("dir");
         let pool = HostPool::new(&dir.path().join("run"), key).await.expect("pool");
@@ -39,13 +39,13 @@ impl Console {
     }
 }
 
-impl Stage {
+impl LabFixture {
     /// Leases `n` hosts; fails without a lab.
     pub async fn new(n: usize) -> Self {
         let lab = Lab::lease(n).await;
         let key = ConsoleKey::generate("quorate test").expect("key");
         lab.authorize(&key.public_line()).await;
-        let console = Console::new(&key).await;
+        let console = TestConsole::new(&key).await;
         Self { lab, key, console }
     }
 
@@ -82,12 +82,12 @@ impl Stage {
     }
 
     /// The same, reached through `via`.
-    pub fn behind(&self, i: usize, user: &str, via: &Target) -> Target {
+    pub fn target_via(&self, i: usize, user: &str, via: &Target) -> Target {
         Target { via: Some(Arc::new(via.clone())), ..self.target(i, user) }
     }
 
     /// Lets nobody open a connection to the `i`th host's sshd but the `from`th; refused, so that no test waits for it.
-    pub async fn wall(&self, i: usize, from: usize) {
+    pub async fn allow_ssh_only_from(&self, i: usize, from: usize) {
         let rules = format!(
             "nft add table inet wall && nft 'add chain inet wall in {{ type filter hook input priority 0; }}' && \
              nft add rule inet wall in iifname != lo tcp dport 22 ip saddr != {} reject with tcp reset",
@@ -102,10 +102,10 @@ impl Stage {
 }
 
 /// One leased host, connected.
-pub async fn connected(user: &str) -> (Stage, Arc<Host>) {
-    let stage = Stage::new(1).await;
-    let host = stage.host(0, user).await;
-    (stage, host)
+pub async fn connected(user: &str) -> (LabFixture, Arc<Host>) {
+    let fixture = LabFixture::new(1).await;
+    let host = fixture.host(0, user).await;
+    (fixture, host)
 }
 
 /// The lab's copy of the guide's archive.
@@ -115,7 +115,7 @@ pub fn archive() -> PathBuf {
 }
 
 /// Runs a command and gives its trimmed stdout; it must succeed.
-pub async fn say(host: &Host, command: Command) -> String {
+pub async fn stdout_of(host: &Host, command: Command) -> String {
     let output = host.run_ok(command).await.unwrap_or_else(|error| panic!("{error}"));
     output.text().trim().to_owned()
 }
@@ -126,13 +126,13 @@ pub fn sh(line: &str) -> Command {
 }
 
 /// Cuts the connection that this command comes over: timeout's parent is its sshd process.
-pub async fn cut(host: &Host) {
+pub async fn kill_connection(host: &Host) {
     let result = host.run(sh("kill -9 $(ps -o ppid= -p $PPID)")).await;
-    assert!(matches!(result, Err(quorate_remote::RemoteError::Broken { .. })), "{result:?}");
+    assert!(matches!(result, Err(quorate_remote::RemoteError::ConnectionLost { .. })), "{result:?}");
 }
 
 /// What the far end says first; sshd greets by itself. Empty when the connection is closed without a word.
-pub async fn greeting(path: &Path) -> String {
+pub async fn read_banner(path: &Path) -> String {
     let mut stream = UnixStream::connect(path).await.expect("socket");
     let mut bytes = [0u8; 7];
     let read = tokio::time::timeout(Duration::from_secs(20), stream.read_exact(&mut bytes)).await.expect("an answer");
@@ -140,7 +140,7 @@ pub async fn greeting(path: &Path) -> String {
 }
 
 /// Bytes that compress and repeat badly, the same for the same seed.
-pub fn noise(seed: u64, len: usize) -> Vec<u8> {
+pub fn random_bytes(seed: u64, len: usize) -> Vec<u8> {
     let mut state = seed | 1;
     let mut next = || {
         state ^= state << 13;

@@ -10,17 +10,17 @@ use sha2::{Digest, Sha256};
 use std::fmt::Write as _;
 
 /// The form of today's hashes.
-pub(super) const FORM: i64 = 1;
-const LABEL: &[u8] = b"quorate audit row 1\0";
+pub(super) const HASH_FORMAT: i64 = 1;
+const HASH_PREFIX: &[u8] = b"quorate audit row 1\0";
 
 /// The hash of a row whose predecessor has the hash `before`; what stands in its own `hash` does not count.
-pub(super) fn hash(before: &str, row: &AuditEvent) -> String {
+pub(super) fn hash(previous_hash: &str, row: &AuditEvent) -> String {
     let (seq, at) = (row.seq.to_string(), row.at.0.to_string());
     let mut hash = Sha256::new();
-    hash.update(LABEL);
-    let words = [&row.actor, &row.source, &row.action, &row.object].map(String::as_str);
-    let [actor, source, action, object] = words;
-    for part in [before, &seq, &at, actor, source, action, object, row.outcome.as_str(), &row.detail] {
+    hash.update(HASH_PREFIX);
+    let fields = [&row.actor, &row.source, &row.action, &row.object].map(String::as_str);
+    let [actor, source, action, object] = fields;
+    for part in [previous_hash, &seq, &at, actor, source, action, object, row.outcome.as_str(), &row.detail] {
         hash.update((part.len() as u64).to_be_bytes());
         hash.update(part.as_bytes());
     }
@@ -29,7 +29,7 @@ pub(super) fn hash(before: &str, row: &AuditEvent) -> String {
 
 /// A row as it can be kept elsewhere.
 pub(super) fn anchor(seq: i64, hash: &str) -> String {
-    format!("v{FORM}:{seq}:{hash}")
+    format!("v{HASH_FORMAT}:{seq}:{hash}")
 }
 
 /// What somebody kept: a head as it was shown, or the hash of a row alone.
@@ -43,103 +43,103 @@ impl std::str::FromStr for AuditAnchor {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || {
+        let invalid = || {
             "The anchor must be an audit log head (v1:<row>:<64 hex digits>) or an entry hash (64 hex digits)"
                 .to_owned()
         };
         let (seq, hash) = match text.trim().split(':').collect::<Vec<_>>()[..] {
             [hash] => (None, hash),
-            ["v1", seq, hash] => (Some(seq.parse().ok().filter(|seq| *seq > 0).ok_or_else(wrong)?), hash),
-            _ => return Err(wrong()),
+            ["v1", seq, hash] => (Some(seq.parse().ok().filter(|seq| *seq > 0).ok_or_else(invalid)?), hash),
+            _ => return Err(invalid()),
         };
         if hash.len() != 64 || !hash.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err(wrong());
+            return Err(invalid());
         }
         Ok(Self { seq, hash: hash.to_ascii_lowercase() })
     }
 }
 
 /// A walk through all rows, oldest first.
-pub(super) struct Walk {
-    before: String,
-    last: i64,
+pub(super) struct ChainVerifier {
+    previous_hash: String,
+    last_seq: i64,
     rows: i64,
     anchor: Option<AuditAnchor>,
     /// The row that the anchor names.
-    found: Option<i64>,
+    anchor_seq: Option<i64>,
 }
 
-impl Walk {
+impl ChainVerifier {
     pub(super) fn new(anchor: Option<AuditAnchor>) -> Self {
-        Self { before: String::new(), last: 0, rows: 0, anchor, found: None }
+        Self { previous_hash: String::new(), last_seq: 0, rows: 0, anchor, anchor_seq: None }
     }
 
     /// The last row that was walked.
-    pub(super) fn last(&self) -> i64 {
-        self.last
+    pub(super) fn last_seq(&self) -> i64 {
+        self.last_seq
     }
 
     /// Takes the next row; an answer ends the walk.
-    pub(super) fn step(&mut self, row: &AuditEvent, form: Option<i64>) -> Option<AuditVerdict> {
-        if row.seq != self.last + 1 {
-            return Some(self.found(AuditFinding::Missing, self.last + 1, Some(row.seq - 1)));
+    pub(super) fn verify_next(&mut self, row: &AuditEvent, format: Option<i64>) -> Option<AuditVerdict> {
+        if row.seq != self.last_seq + 1 {
+            return Some(self.failure_verdict(AuditFinding::Missing, self.last_seq + 1, Some(row.seq - 1)));
         }
         self.rows += 1;
-        if form != Some(FORM) || row.hash != hash(&self.before, row) {
-            return Some(self.found(AuditFinding::Altered, row.seq, None));
+        if format != Some(HASH_FORMAT) || row.hash != hash(&self.previous_hash, row) {
+            return Some(self.failure_verdict(AuditFinding::Altered, row.seq, None));
         }
         if let Some(anchor) = &self.anchor {
             if anchor.hash == row.hash {
-                self.found = Some(row.seq);
+                self.anchor_seq = Some(row.seq);
             } else if anchor.seq == Some(row.seq) {
-                return Some(self.found(AuditFinding::Rewritten, row.seq, None));
+                return Some(self.failure_verdict(AuditFinding::Rewritten, row.seq, None));
             }
         }
-        row.hash.clone_into(&mut self.before);
-        self.last = row.seq;
+        row.hash.clone_into(&mut self.previous_hash);
+        self.last_seq = row.seq;
         None
     }
 
     /// There are no more rows; `given` is the highest number that the database ever gave to one.
-    pub(super) fn end(self, given: i64) -> AuditVerdict {
-        if given > self.last {
-            return self.found(AuditFinding::Missing, self.last + 1, Some(given));
+    pub(super) fn finish(self, highest_seq: i64) -> AuditVerdict {
+        if highest_seq > self.last_seq {
+            return self.failure_verdict(AuditFinding::Missing, self.last_seq + 1, Some(highest_seq));
         }
         match &self.anchor {
-            Some(AuditAnchor { seq, .. }) if self.found.is_none() => {
-                let to = seq.unwrap_or(self.last + 1);
-                self.found(AuditFinding::CutOff, self.last + 1, (to > self.last + 1).then_some(to))
+            Some(AuditAnchor { seq, .. }) if self.anchor_seq.is_none() => {
+                let to = seq.unwrap_or(self.last_seq + 1);
+                self.failure_verdict(AuditFinding::CutOff, self.last_seq + 1, (to > self.last_seq + 1).then_some(to))
             }
-            _ => self.whole(),
+            _ => self.intact_verdict(),
         }
     }
 
-    fn whole(&self) -> AuditVerdict {
+    fn intact_verdict(&self) -> AuditVerdict {
         let mut text = match self.rows {
             0 => "The audit log is empty".to_owned(),
             1 => "The audit log is intact: 1 entry verified".to_owned(),
             rows => format!("The audit log is intact: {rows} entries verified"),
         };
-        if let Some(seq) = self.found {
+        if let Some(seq) = self.anchor_seq {
             let _ = write!(text, "; the anchor is entry {seq}");
         }
-        self.verdict(AuditFinding::Whole, None, None, text)
+        self.verdict(AuditFinding::Intact, None, None, text)
     }
 
-    fn found(&self, finding: AuditFinding, first: i64, last: Option<i64>) -> AuditVerdict {
+    fn failure_verdict(&self, finding: AuditFinding, first: i64, last: Option<i64>) -> AuditVerdict {
         let rows = match last {
             Some(last) if last > first => format!("Entries {first} to {last} are"),
             _ => format!("Entry {first} is"),
         };
         let text = match finding {
-            AuditFinding::Whole => String::new(),
+            AuditFinding::Intact => String::new(),
             AuditFinding::Altered => {
                 format!("Hash mismatch at entry {first}: this entry or the previous entry was modified")
             }
             AuditFinding::Missing => format!("{rows} missing"),
             AuditFinding::CutOff if self.anchor.as_ref().is_some_and(|anchor| anchor.seq.is_none()) => format!(
                 "No entry matches the anchor: the audit log was truncated after entry {} or rewritten",
-                self.last
+                self.last_seq
             ),
             AuditFinding::CutOff => format!("{rows} missing: the audit log was truncated"),
             AuditFinding::Rewritten => {
@@ -150,7 +150,7 @@ impl Walk {
     }
 
     fn verdict(&self, finding: AuditFinding, first: Option<i64>, last: Option<i64>, text: String) -> AuditVerdict {
-        let head = if self.last > 0 { anchor(self.last, &self.before) } else { String::new() };
+        let head = if self.last_seq > 0 { anchor(self.last_seq, &self.previous_hash) } else { String::new() };
         AuditVerdict { finding, rows: self.rows, first, last, head, text }
     }
 }
@@ -174,45 +174,45 @@ mod tests {
         }
     }
 
-    fn chained(rows: i64) -> Vec<AuditEvent> {
-        let mut before = String::new();
+    fn chained_rows(rows: i64) -> Vec<AuditEvent> {
+        let mut previous_hash = String::new();
         (1..=rows)
             .map(|seq| {
                 let mut row = row(seq);
-                row.hash = hash(&before, &row);
-                row.hash.clone_into(&mut before);
+                row.hash = hash(&previous_hash, &row);
+                row.hash.clone_into(&mut previous_hash);
                 row
             })
             .collect()
     }
 
-    fn walked(rows: &[AuditEvent], given: i64, anchor: Option<&str>) -> AuditVerdict {
-        let mut walk = Walk::new(anchor.map(|anchor| anchor.parse().expect("an anchor")));
+    fn verify(rows: &[AuditEvent], highest_seq: i64, anchor: Option<&str>) -> AuditVerdict {
+        let mut verifier = ChainVerifier::new(anchor.map(|anchor| anchor.parse().expect("an anchor")));
         for row in rows {
-            if let Some(verdict) = walk.step(row, Some(FORM)) {
+            if let Some(verdict) = verifier.verify_next(row, Some(HASH_FORMAT)) {
                 return verdict;
             }
         }
-        walk.end(given)
+        verifier.finish(highest_seq)
     }
 
     #[test]
-    fn the_bytes_of_form_1_never_change() {
+    fn hash_format_1_is_stable() {
         let first = hash("", &row(1));
         assert_eq!(first, "9579d3c34f41a22288a942c7bfcf57dc6263307778152f4e7c6e6ce5c2e43eff");
         assert_eq!(hash(&first, &row(2)), "2e0d88ea3a42818e50b369438423e8b1e2bab51356b910995eed183c2c299be6");
     }
 
     #[test]
-    fn fields_do_not_run_into_each_other() {
-        let (mut one, mut other) = (row(1), row(1));
-        (one.object, one.detail) = ("ab".into(), "c".into());
-        (other.object, other.detail) = ("a".into(), "bc".into());
-        assert_ne!(hash("", &one), hash("", &other));
+    fn hash_distinguishes_field_boundaries() {
+        let (mut first, mut second) = (row(1), row(1));
+        (first.object, first.detail) = ("ab".into(), "c".into());
+        (second.object, second.detail) = ("a".into(), "bc".into());
+        assert_ne!(hash("", &first), hash("", &second));
     }
 
     #[test]
-    fn each_changed_field_is_named_by_its_row() {
+    fn reports_the_entry_with_a_modified_field() {
         type Change = fn(&mut AuditEvent);
         let changes: [Change; 8] = [
             |row| row.at.0 += 1,
@@ -225,24 +225,24 @@ mod tests {
             |row| row.hash = "0".repeat(64),
         ];
         for change in changes {
-            let mut rows = chained(5);
+            let mut rows = chained_rows(5);
             change(&mut rows[2]);
-            let verdict = walked(&rows, 5, None);
+            let verdict = verify(&rows, 5, None);
             assert_eq!((verdict.finding, verdict.first), (AuditFinding::Altered, Some(3)), "{}", verdict.text);
         }
         // Whoever reckons the row's own hash anew is caught at the next one.
-        let mut rows = chained(5);
+        let mut rows = chained_rows(5);
         rows[2].actor = "otto".into();
         rows[2].hash = hash(&rows[1].hash.clone(), &rows[2]);
-        assert_eq!(walked(&rows, 5, None).first, Some(4));
+        assert_eq!(verify(&rows, 5, None).first, Some(4));
     }
 
     #[test]
-    fn missing_rows_are_named_wherever_they_were() {
+    fn reports_missing_entries_at_any_position() {
         let without = |from: usize, to: usize| {
-            let mut rows = chained(6);
+            let mut rows = chained_rows(6);
             rows.drain(from..to);
-            let verdict = walked(&rows, 6, None);
+            let verdict = verify(&rows, 6, None);
             (verdict.finding, verdict.first, verdict.last, verdict.text)
         };
         assert_eq!(without(0, 2), (AuditFinding::Missing, Some(1), Some(2), "Entries 1 to 2 are missing".into()));
@@ -252,27 +252,37 @@ mod tests {
     }
 
     #[test]
-    fn an_anchor_tells_a_cut_end_from_a_trail_that_was_written_anew() {
-        let rows = chained(6);
-        let head = walked(&rows, 6, None).head;
+    fn anchor_distinguishes_truncation_from_a_rewrite() {
+        let rows = chained_rows(6);
+        let head = verify(&rows, 6, None).head;
         assert_eq!(head, anchor(6, &rows[5].hash));
-        let verdict = walked(&rows, 6, Some(&head));
-        assert!(verdict.is_whole() && verdict.text.ends_with("the anchor is entry 6"), "{}", verdict.text);
-        assert!(walked(&rows, 6, Some(&rows[2].hash.to_uppercase())).is_whole());
+        let verdict = verify(&rows, 6, Some(&head));
+        assert!(verdict.is_intact() && verdict.text.ends_with("the anchor is entry 6"), "{}", verdict.text);
+        assert!(verify(&rows, 6, Some(&rows[2].hash.to_uppercase())).is_intact());
         // The database's own count was set back, too.
-        let cut = walked(&rows[..4], 4, Some(&head));
-        assert_eq!((cut.finding, cut.first, cut.last), (AuditFinding::CutOff, Some(5), Some(6)), "{}", cut.text);
-        let cut = walked(&rows[..4], 4, Some(&rows[5].hash));
-        assert_eq!((cut.finding, cut.first, cut.last), (AuditFinding::CutOff, Some(5), None), "{}", cut.text);
+        let truncated = verify(&rows[..4], 4, Some(&head));
+        assert_eq!(
+            (truncated.finding, truncated.first, truncated.last),
+            (AuditFinding::CutOff, Some(5), Some(6)),
+            "{}",
+            truncated.text
+        );
+        let truncated = verify(&rows[..4], 4, Some(&rows[5].hash));
+        assert_eq!(
+            (truncated.finding, truncated.first, truncated.last),
+            (AuditFinding::CutOff, Some(5), None),
+            "{}",
+            truncated.text
+        );
         let mut other = row(1);
         other.actor = "otto".into();
         other.hash = hash("", &other);
-        let anew = walked(&[other], 1, Some(&anchor(1, &rows[0].hash)));
-        assert_eq!((anew.finding, anew.first), (AuditFinding::Rewritten, Some(1)), "{}", anew.text);
+        let rewritten = verify(&[other], 1, Some(&anchor(1, &rows[0].hash)));
+        assert_eq!((rewritten.finding, rewritten.first), (AuditFinding::Rewritten, Some(1)), "{}", rewritten.text);
     }
 
     #[test]
-    fn what_is_no_anchor_is_refused() {
+    fn rejects_invalid_anchors() {
         for bad in ["", "v1:", "v2:1:ab", "v1:0:", &format!("v1:x:{}", "a".repeat(64)), &"g".repeat(64)] {
             assert!(bad.parse::<AuditAnchor>().is_err(), "{bad}");
         }

@@ -9,7 +9,7 @@ pub struct AuditCursor {
     /// The last row that arrived; 0 before the first.
     pub shipped: i64,
     /// When rows last arrived.
-    pub at: Option<Timestamp>,
+    pub shipped_at: Option<Timestamp>,
     /// Why they do not arrive; empty while they do.
     pub problem: String,
     /// Since when they do not.
@@ -28,9 +28,9 @@ impl Store {
         let Some(row) = row else { return Ok(AuditCursor::default()) };
         Ok(AuditCursor {
             shipped: row.cell("shipped")?,
-            at: row.at_opt("at")?,
+            shipped_at: row.timestamp_opt("at")?,
             problem: row.cell("problem")?,
-            failing_since: row.at_opt("failing_since")?,
+            failing_since: row.timestamp_opt("failing_since")?,
         })
     }
 }
@@ -48,7 +48,7 @@ impl Tx {
         )
         .bind(sink.to_owned())
         .bind(cursor.shipped)
-        .bind(cursor.at.map(|at| at.0))
+        .bind(cursor.shipped_at.map(|at| at.0))
         .bind(cursor.problem.clone())
         .bind(cursor.failing_since.map(|at| at.0));
         self.execute(query, "saving the audit log forwarding position").await?;

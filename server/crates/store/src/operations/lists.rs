@@ -1,14 +1,14 @@
 //! Lists of operations and of what they claim. Invariant: newest first unless said otherwise; lists for people are made
 //! without reading plans, which are large.
 
-use super::{OperationRow, READING, operation, select, state};
+use super::{OperationRow, READING, operation_from_row, select, state_from_row};
 use crate::{
     Result, Store,
     cells::{self, Cells},
     tx::{Db, Query},
 };
 use quorate_domain::{
-    ClusterId, HostId, OperationId, Seen, Timestamp,
+    ClusterId, ClusterVisibility, HostId, OperationId, Timestamp,
     operation::{LogEntry, OperationSummary},
 };
 use sqlx::sqlite::SqliteRow;
@@ -31,26 +31,26 @@ macro_rules! summaries {
     };
 }
 
-fn summary(row: &SqliteRow) -> Result<OperationSummary> {
+fn summary_from_row(row: &SqliteRow) -> Result<OperationSummary> {
     Ok(OperationSummary {
         id: row.parsed("id")?,
         kind: row.cell("kind")?,
         title: row.cell("title")?,
-        state: state(row)?,
+        state: state_from_row(row)?,
         cluster: row.parsed_opt("cluster")?,
         actor: row.cell("actor")?,
         approved_by: row.cell("approved_by")?,
-        started_at: row.at("started_at")?,
-        updated_at: row.at("updated_at")?,
-        steps_done: row.count("steps_done")?,
-        steps_total: row.count("step_count")?,
+        started_at: row.timestamp("started_at")?,
+        updated_at: row.timestamp("updated_at")?,
+        steps_done: row.unsigned("steps_done")?,
+        steps_total: row.unsigned("step_count")?,
         current: row.cell("current")?,
         reason: row.cell("reason")?,
-        soaked: row.cell("soaked")?,
+        recheck_passed: row.cell("soaked")?,
     })
 }
 
-fn page(query: Query, limit: u32, before: Option<i64>, cluster: Option<&ClusterId>) -> Query {
+fn bind_page(query: Query, limit: u32, before: Option<i64>, cluster: Option<&ClusterId>) -> Query {
     query.bind(before.unwrap_or(i64::MAX)).bind(cluster.map(ClusterId::as_str)).bind(limit)
 }
 
@@ -66,8 +66,8 @@ impl Store {
         cluster: Option<&ClusterId>,
     ) -> Result<Vec<OperationRow>> {
         let query = select!("WHERE seq < ?1 AND (?2 IS NULL OR cluster = ?2) ORDER BY seq DESC LIMIT ?3");
-        let rows = self.reader().all(page(query, limit, before, cluster), READING).await?;
-        rows.iter().map(operation).collect()
+        let rows = self.reader().all(bind_page(query, limit, before, cluster), READING).await?;
+        rows.iter().map(operation_from_row).collect()
     }
 
     /// The same as rows of a list for people, with the title of the step each is at, those of clusters that are `seen` and of none.
@@ -79,16 +79,16 @@ impl Store {
         limit: u32,
         before: Option<i64>,
         cluster: Option<&ClusterId>,
-        seen: &Seen,
+        visibility: &ClusterVisibility,
     ) -> Result<Vec<OperationSummary>> {
         let query = summaries!(
             "WHERE seq < ?1 AND (?2 IS NULL OR cluster = ?2)
                  AND (cluster IS NULL OR (cluster IN (SELECT value FROM json_each(?4))) = ?5)
              ORDER BY seq DESC LIMIT ?3"
         );
-        let query = cells::bind_seen(page(query, limit, before, cluster), seen)?;
+        let query = cells::bind_visibility(bind_page(query, limit, before, cluster), visibility)?;
         let rows = self.reader().all(query, READING).await?;
-        rows.iter().map(summary).collect()
+        rows.iter().map(summary_from_row).collect()
     }
 
     /// The summaries of all unfinished operations, oldest first.
@@ -97,7 +97,7 @@ impl Store {
     /// The database failed.
     pub async fn unfinished_summaries(&self) -> Result<Vec<OperationSummary>> {
         let query = summaries!("WHERE state NOT IN ('done', 'unwound', 'handed_over') ORDER BY seq");
-        self.reader().all(query, READING).await?.iter().map(summary).collect()
+        self.reader().all(query, READING).await?.iter().map(summary_from_row).collect()
     }
 
     /// The cluster and time of each operation that ended after `after`.
@@ -110,7 +110,7 @@ impl Store {
                  AND state IN ('done', 'unwound', 'handed_over')",
         );
         let rows = self.reader().all(query.bind(after.0), READING).await?;
-        rows.iter().map(|row| Ok((row.parsed("cluster")?, row.at("updated_at")?))).collect()
+        rows.iter().map(|row| Ok((row.parsed("cluster")?, row.timestamp("updated_at")?))).collect()
     }
 
     /// One row of the list for people.
@@ -119,7 +119,7 @@ impl Store {
     /// The database failed.
     pub async fn operation_summary(&self, id: &OperationId) -> Result<Option<OperationSummary>> {
         let row = self.reader().optional(summaries!("WHERE id = ?").bind(id.as_str()), READING).await?;
-        row.as_ref().map(summary).transpose()
+        row.as_ref().map(summary_from_row).transpose()
     }
 
     /// The same with the log, both of one moment: what a person may choose follows from the log, and must fit the state
@@ -135,7 +135,7 @@ impl Store {
             "WHERE id = ?"
         );
         let row = self.reader().optional(query.bind(id.as_str()), READING).await?;
-        row.as_ref().map(|row| Ok((summary(row)?, row.json("log")?))).transpose()
+        row.as_ref().map(|row| Ok((summary_from_row(row)?, row.json("log")?))).transpose()
     }
 
     /// The cluster that an operation is about; none also where there is no such operation.
@@ -153,7 +153,7 @@ impl Store {
     /// The database failed.
     pub async fn unfinished_operations(&self) -> Result<Vec<OperationRow>> {
         let query = select!("WHERE state NOT IN ('done', 'unwound', 'handed_over') ORDER BY seq");
-        self.reader().all(query, READING).await?.iter().map(operation).collect()
+        self.reader().all(query, READING).await?.iter().map(operation_from_row).collect()
     }
 
     /// Which host is claimed by which unfinished operation.
@@ -179,7 +179,7 @@ impl Store {
     ///
     /// # Errors
     /// The database failed.
-    pub async fn worked_on(&self, host: &HostId) -> Result<bool> {
+    pub async fn was_ever_claimed(&self, host: &HostId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM operation_hosts WHERE host = ? LIMIT 1").bind(host.as_str());
         Ok(self.reader().optional(query, READING).await?.is_some())
     }

@@ -11,23 +11,23 @@ use quorate_domain::{
 use sqlx::sqlite::SqliteRow;
 
 /// A detail is for people; the whole text of a failure is in the output.
-const DETAIL_MAX: usize = 8 * 1024;
+const MAX_DETAIL_BYTES: usize = 8 * 1024;
 
-fn entry(row: &SqliteRow) -> Result<LogEntry> {
-    let word: String = row.cell("kind")?;
+fn entry_from_row(row: &SqliteRow) -> Result<LogEntry> {
+    let text: String = row.cell("kind")?;
     Ok(LogEntry {
-        seq: row.count("seq")?,
-        at: row.at("at")?,
-        step: row.count("step")?,
-        kind: LogKind::parse(&word)
-            .ok_or_else(|| StoreError::Corrupt { what: format!("unknown operation log entry: {word}") })?,
+        seq: row.unsigned("seq")?,
+        at: row.timestamp("at")?,
+        step: row.unsigned("step")?,
+        kind: LogKind::parse(&text)
+            .ok_or_else(|| StoreError::Corrupt { detail: format!("unknown operation log entry: {text}") })?,
         detail: row.cell("detail")?,
     })
 }
 
-async fn entries(db: &mut impl Db, id: &OperationId) -> Result<Vec<LogEntry>> {
+async fn fetch_entries(db: &mut impl Db, id: &OperationId) -> Result<Vec<LogEntry>> {
     let query = sqlx::query("SELECT seq, at, step, kind, detail FROM operation_log WHERE operation = ? ORDER BY seq");
-    db.all(query.bind(id.as_str()), "reading an operation log").await?.iter().map(entry).collect()
+    db.all(query.bind(id.as_str()), "reading an operation log").await?.iter().map(entry_from_row).collect()
 }
 
 impl Store {
@@ -36,7 +36,7 @@ impl Store {
     /// # Errors
     /// The database failed.
     pub async fn log(&self, id: &OperationId) -> Result<Vec<LogEntry>> {
-        entries(&mut self.reader(), id).await
+        fetch_entries(&mut self.reader(), id).await
     }
 }
 
@@ -46,7 +46,7 @@ impl Tx {
     /// # Errors
     /// The database failed.
     pub async fn log(&mut self, id: &OperationId) -> Result<Vec<LogEntry>> {
-        entries(self, id).await
+        fetch_entries(self, id).await
     }
 
     /// Adds an entry and brings the operation's row up to it; one that ends the operation frees its claims.
@@ -64,19 +64,21 @@ impl Tx {
         let query = sqlx::query("SELECT step_count FROM operations WHERE id = ?").bind(id.as_str());
         let row = self.optional(query, READING).await?.ok_or_else(|| StoreError::not_found("operation", id))?;
         let log = self.log(id).await?;
-        let mut progress = Progress::replay(row.count("step_count")? as usize, &log)
-            .map_err(|why| StoreError::Corrupt { what: format!("log of {id}: {why}") })?;
-        progress.apply(step as usize, kind).map_err(|why| StoreError::IllegalOrder { operation: id.clone(), why })?;
+        let mut progress = Progress::replay(row.unsigned("step_count")? as usize, &log)
+            .map_err(|error| StoreError::Corrupt { detail: format!("log of {id}: {error}") })?;
+        progress
+            .apply(step as usize, kind)
+            .map_err(|error| StoreError::IllegalOrder { operation: id.clone(), reason: error })?;
         let seq = log.last().map_or(1, |last| last.seq + 1);
-        let detail = detail[..detail.floor_char_boundary(DETAIL_MAX)].to_owned();
+        let detail = detail[..detail.floor_char_boundary(MAX_DETAIL_BYTES)].to_owned();
         let entry = LogEntry { seq, at, step, kind, detail };
-        self.part().await?;
-        let result = self.append_log_parts(id, &entry, &progress).await;
-        self.end_part(result).await?;
+        self.savepoint().await?;
+        let result = self.append_log_inner(id, &entry, &progress).await;
+        self.end_savepoint(result).await?;
         Ok((entry, progress))
     }
 
-    async fn append_log_parts(&mut self, id: &OperationId, entry: &LogEntry, progress: &Progress) -> Result<()> {
+    async fn append_log_inner(&mut self, id: &OperationId, entry: &LogEntry, progress: &Progress) -> Result<()> {
         let query =
             sqlx::query("INSERT INTO operation_log (operation, seq, at, step, kind, detail) VALUES (?, ?, ?, ?, ?, ?)")
                 .bind(id.as_str())
@@ -86,9 +88,9 @@ impl Tx {
                 .bind(entry.kind.as_str())
                 .bind(entry.detail.as_str());
         self.execute(query, "writing an operation log").await?;
-        let told = matches!(progress.state, OperationState::Stuck | OperationState::Waiting);
-        let reason = if told { entry.detail.as_str() } else { "" };
-        self.set_progress(id, progress, reason, (steps_done(progress), at_step(progress)), entry.at).await
+        let has_reason = matches!(progress.state, OperationState::Stuck | OperationState::Waiting);
+        let reason = if has_reason { entry.detail.as_str() } else { "" };
+        self.set_progress(id, progress, reason, (steps_done(progress), current_step(progress)), entry.at).await
     }
 }
 
@@ -98,9 +100,9 @@ fn steps_done(progress: &Progress) -> u32 {
 }
 
 /// The step a person looks at: the one being taken back while undoing, else the first that is not done.
-fn at_step(progress: &Progress) -> u32 {
-    let back = progress.state == OperationState::Undoing || progress.steps.contains(&StepState::UndoFailed);
-    let step = if back { progress.next_undo() } else { progress.next_step() };
+fn current_step(progress: &Progress) -> u32 {
+    let rolling_back = progress.state == OperationState::Undoing || progress.steps.contains(&StepState::UndoFailed);
+    let step = if rolling_back { progress.next_undo() } else { progress.next_step() };
     let step = step.unwrap_or(progress.steps.len().saturating_sub(1));
     u32::try_from(step).unwrap_or(u32::MAX)
 }

@@ -8,17 +8,17 @@ use crate::{
 };
 use quorate_domain::{
     OperationId, Timestamp,
-    operation::{Counted, OutputLine},
+    operation::{OutputLine, StepProgress},
 };
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;
 
 /// The most bytes of one line that are kept.
-pub const LINE_MAX: usize = 4 * 1024;
+pub const MAX_LINE_BYTES: usize = 4 * 1024;
 /// The most bytes of one step's output that are kept.
-pub const STEP_OUTPUT_MAX: usize = 1024 * 1024;
-const LINE_CUT: &str = " … (line truncated)";
-const CAPPED: &str = "output truncated at 1 MiB; the rest of this step's output was discarded";
+pub const MAX_STEP_OUTPUT_BYTES: usize = 1024 * 1024;
+const LINE_TRUNCATED_SUFFIX: &str = " … (line truncated)";
+const OUTPUT_TRUNCATED_NOTICE: &str = "output truncated at 1 MiB; the rest of this step's output was discarded";
 
 /// A line as it comes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,25 +30,25 @@ pub struct NewOutput {
     /// The text, redacted.
     pub text: String,
     /// The progress that it reports.
-    pub progress: Option<Counted>,
+    pub progress: Option<StepProgress>,
     /// When.
     pub at: Timestamp,
 }
 
 /// How much a step has printed.
 #[derive(Clone, Copy, Default)]
-struct Size {
+struct OutputSize {
     bytes: usize,
     capped: bool,
 }
 
-fn line(row: &SqliteRow) -> Result<OutputLine> {
+fn line_from_row(row: &SqliteRow) -> Result<OutputLine> {
     let progress: Option<String> = row.cell("progress")?;
     Ok(OutputLine {
         progress: progress.map(|json| cells::from_json("progress", &json)).transpose()?,
         seq: row.cell("seq")?,
-        at: row.at("at")?,
-        step: row.count("step")?,
+        at: row.timestamp("at")?,
+        step: row.unsigned("step")?,
         host: row.cell("host")?,
         text: row.cell("text")?,
     })
@@ -67,7 +67,7 @@ impl Store {
         .bind(id.as_str())
         .bind(after_seq)
         .bind(limit);
-        self.reader().all(query, "reading output").await?.iter().map(line).collect()
+        self.reader().all(query, "reading output").await?.iter().map(line_from_row).collect()
     }
 
     /// Keeps lines in a transaction of their own and answers what was kept of them, numbered.
@@ -80,10 +80,10 @@ impl Store {
         }
         let mut tx = self.begin().await?;
         let mut sizes = tx.output_sizes(id).await?;
-        let kept = cap(lines, &mut sizes);
-        let first = tx.take_output_numbers(id, kept.len()).await?;
+        let accepted = apply_limits(lines, &mut sizes);
+        let first = tx.reserve_output_seqs(id, accepted.len()).await?;
         let numbered: Vec<OutputLine> = (first..)
-            .zip(kept)
+            .zip(accepted)
             .map(|(seq, NewOutput { step, host, text, progress, at })| OutputLine {
                 seq,
                 at,
@@ -105,42 +105,45 @@ impl Store {
 }
 
 /// What is kept of `lines`, given how much each step has printed so far.
-fn cap(lines: &[NewOutput], sizes: &mut BTreeMap<u32, Size>) -> Vec<NewOutput> {
-    let mut kept = Vec::with_capacity(lines.len());
+fn apply_limits(lines: &[NewOutput], sizes: &mut BTreeMap<u32, OutputSize>) -> Vec<NewOutput> {
+    let mut accepted = Vec::with_capacity(lines.len());
     for line in lines {
         let size = sizes.entry(line.step).or_default();
         if size.capped {
             continue;
         }
         let mut line = line.clone();
-        if line.text.len() > LINE_MAX {
-            line.text.truncate(line.text.floor_char_boundary(LINE_MAX - LINE_CUT.len()));
-            line.text.push_str(LINE_CUT);
+        if line.text.len() > MAX_LINE_BYTES {
+            line.text.truncate(line.text.floor_char_boundary(MAX_LINE_BYTES - LINE_TRUNCATED_SUFFIX.len()));
+            line.text.push_str(LINE_TRUNCATED_SUFFIX);
         }
-        if size.bytes + line.text.len() > STEP_OUTPUT_MAX {
+        if size.bytes + line.text.len() > MAX_STEP_OUTPUT_BYTES {
             size.capped = true;
-            line.text = CAPPED.to_owned();
+            line.text = OUTPUT_TRUNCATED_NOTICE.to_owned();
             line.host.clear();
         } else {
             size.bytes += line.text.len();
         }
-        kept.push(line);
+        accepted.push(line);
     }
-    kept
+    accepted
 }
 
 impl Tx {
-    async fn output_sizes(&mut self, id: &OperationId) -> Result<BTreeMap<u32, Size>> {
+    async fn output_sizes(&mut self, id: &OperationId) -> Result<BTreeMap<u32, OutputSize>> {
         let query = sqlx::query("SELECT step, bytes, capped FROM operation_output_sizes WHERE operation = ?");
         let rows = self.all(query.bind(id.as_str()), "reading output").await?;
         rows.iter()
             .map(|row| {
-                Ok((row.count("step")?, Size { bytes: row.count("bytes")? as usize, capped: row.cell("capped")? }))
+                Ok((
+                    row.unsigned("step")?,
+                    OutputSize { bytes: row.unsigned("bytes")? as usize, capped: row.cell("capped")? },
+                ))
             })
             .collect()
     }
 
-    async fn set_output_size(&mut self, id: &OperationId, step: u32, size: Size) -> Result<()> {
+    async fn set_output_size(&mut self, id: &OperationId, step: u32, size: OutputSize) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO operation_output_sizes (operation, step, bytes, capped) VALUES (?, ?, ?, ?)
              ON CONFLICT (operation, step) DO UPDATE SET bytes = excluded.bytes, capped = excluded.capped",
@@ -154,7 +157,7 @@ impl Tx {
     }
 
     /// Takes `count` numbers; answers the first.
-    async fn take_output_numbers(&mut self, id: &OperationId, count: usize) -> Result<i64> {
+    async fn reserve_output_seqs(&mut self, id: &OperationId, count: usize) -> Result<i64> {
         let count = i64::try_from(count).unwrap_or(i64::MAX);
         let query = sqlx::query("UPDATE operations SET output_seq = output_seq + ? WHERE id = ? RETURNING output_seq");
         let row = self.optional(query.bind(count).bind(id.as_str()), "saving output").await?;
@@ -182,26 +185,26 @@ impl Tx {
 mod tests {
     use super::*;
 
-    fn new(step: u32, text: String) -> NewOutput {
+    fn output_line(step: u32, text: String) -> NewOutput {
         NewOutput { step, host: "lab1".into(), text, progress: None, at: Timestamp(1) }
     }
 
     #[test]
-    fn a_long_line_is_cut_between_characters() {
-        let kept = cap(&[new(0, "ä".repeat(5000))], &mut BTreeMap::new());
-        assert!(kept[0].text.len() <= LINE_MAX && kept[0].text.ends_with("(line truncated)"));
-        let short = new(0, "x".repeat(LINE_MAX));
-        assert_eq!(cap(std::slice::from_ref(&short), &mut BTreeMap::new()), [short]);
+    fn truncates_a_long_line_at_a_character_boundary() {
+        let accepted = apply_limits(&[output_line(0, "ä".repeat(5000))], &mut BTreeMap::new());
+        assert!(accepted[0].text.len() <= MAX_LINE_BYTES && accepted[0].text.ends_with("(line truncated)"));
+        let short = output_line(0, "x".repeat(MAX_LINE_BYTES));
+        assert_eq!(apply_limits(std::slice::from_ref(&short), &mut BTreeMap::new()), [short]);
     }
 
     #[test]
-    fn a_step_is_capped_once_and_other_steps_are_not() {
+    fn output_limit_applies_per_step_with_one_notice() {
         let mut sizes = BTreeMap::new();
-        let lines: Vec<NewOutput> = (0..300).map(|_| new(1, "x".repeat(LINE_MAX))).collect();
-        let kept = cap(&lines, &mut sizes);
-        assert_eq!(kept.len(), STEP_OUTPUT_MAX / LINE_MAX + 1);
-        assert_eq!(kept.last().map(|line| line.text.as_str()), Some(CAPPED));
-        assert!(cap(&lines, &mut sizes).is_empty());
-        assert_eq!(cap(&[new(2, "free".into())], &mut sizes).len(), 1);
+        let lines: Vec<NewOutput> = (0..300).map(|_| output_line(1, "x".repeat(MAX_LINE_BYTES))).collect();
+        let accepted = apply_limits(&lines, &mut sizes);
+        assert_eq!(accepted.len(), MAX_STEP_OUTPUT_BYTES / MAX_LINE_BYTES + 1);
+        assert_eq!(accepted.last().map(|line| line.text.as_str()), Some(OUTPUT_TRUNCATED_NOTICE));
+        assert!(apply_limits(&lines, &mut sizes).is_empty());
+        assert_eq!(apply_limits(&[output_line(2, "free".into())], &mut sizes).len(), 1);
     }
 }

@@ -1,17 +1,17 @@
 //! The chain over the audit trail, against what somebody with the file in hand could do to it.
 
 use crate::{
-    people::audit,
-    support::{Fixture, of_release, open},
+    support::{Fixture, database_at_schema, open},
+    users::audit,
 };
 use quorate_domain::{
     Timestamp,
     audit::{AuditFilter, AuditFinding, AuditOutcome},
 };
-use quorate_store::{AuditCursor, AuditVeil, NewAudit, Store};
+use quorate_store::{AuditCursor, AuditRedaction, NewAudit, Store};
 use sqlx::{Connection, SqliteConnection};
 
-async fn filled(rows: i64) -> Fixture {
+async fn fixture_with_entries(rows: i64) -> Fixture {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
     for n in 1..=rows {
@@ -22,7 +22,7 @@ async fn filled(rows: i64) -> Fixture {
 }
 
 /// The file as root has it: without the rules that protect the trail.
-async fn unguarded(f: &Fixture) -> SqliteConnection {
+async fn drop_audit_triggers(f: &Fixture) -> SqliteConnection {
     let mut conn = f.raw().await;
     for trigger in ["audit_is_append_only_update", "audit_is_append_only_delete", "audit_is_chained"] {
         sqlx::raw_sql(sqlx::AssertSqlSafe(format!("DROP TRIGGER {trigger}"))).execute(&mut conn).await.unwrap();
@@ -30,15 +30,15 @@ async fn unguarded(f: &Fixture) -> SqliteConnection {
     conn
 }
 
-async fn found(store: &Store, anchor: Option<&str>) -> (AuditFinding, Option<i64>, Option<i64>) {
+async fn verify(store: &Store, anchor: Option<&str>) -> (AuditFinding, Option<i64>, Option<i64>) {
     let anchor = anchor.map(|anchor| anchor.parse().expect("an anchor"));
     let verdict = store.verify_audit(anchor).await.unwrap();
     (verdict.finding, verdict.first, verdict.last)
 }
 
 #[tokio::test]
-async fn a_trail_is_whole_while_it_grows_and_its_head_is_an_anchor() {
-    let f = filled(5).await;
+async fn growing_audit_log_verifies_against_an_earlier_head() {
+    let f = fixture_with_entries(5).await;
     let (seq, head) = f.store.audit_head().await.unwrap().unwrap();
     assert_eq!((seq, head.starts_with("v1:5:")), (5, true));
     let mut tx = f.store.begin().await.unwrap();
@@ -47,15 +47,15 @@ async fn a_trail_is_whole_while_it_grows_and_its_head_is_an_anchor() {
     }
     tx.commit().await.unwrap();
     let verdict = f.store.verify_audit(Some(head.parse().unwrap())).await.unwrap();
-    assert!(verdict.is_whole() && verdict.rows == 4105, "{}", verdict.text);
+    assert!(verdict.is_intact() && verdict.rows == 4105, "{}", verdict.text);
     assert!(verdict.text.ends_with("the anchor is entry 5"), "{}", verdict.text);
     assert_eq!(verdict.head, f.store.audit_head().await.unwrap().unwrap().1);
-    assert_eq!(found(&Fixture::new().await.store, None).await.0, AuditFinding::Whole, "an empty one");
+    assert_eq!(verify(&Fixture::new().await.store, None).await.0, AuditFinding::Intact, "an empty one");
 }
 
 #[tokio::test]
-async fn rows_cannot_be_changed_deleted_or_slipped_in_by_sql() {
-    let f = filled(3).await;
+async fn triggers_reject_audit_updates_deletes_and_unchained_inserts() {
+    let f = fixture_with_entries(3).await;
     let mut conn = f.raw().await;
     for sql in [
         "UPDATE audit SET actor = 'otto' WHERE seq = 2",
@@ -66,11 +66,11 @@ async fn rows_cannot_be_changed_deleted_or_slipped_in_by_sql() {
         let error = sqlx::query(sql).execute(&mut conn).await.unwrap_err();
         assert!(error.to_string().contains("audit trail"), "{sql}: {error}");
     }
-    assert_eq!(found(&f.store, None).await.0, AuditFinding::Whole);
+    assert_eq!(verify(&f.store, None).await.0, AuditFinding::Intact);
 }
 
 #[tokio::test]
-async fn a_changed_row_is_named() {
+async fn verification_reports_the_modified_entry() {
     for sql in [
         "UPDATE audit SET actor = 'otto' WHERE seq = 3",
         "UPDATE audit SET at = at + 1 WHERE seq = 3",
@@ -79,54 +79,54 @@ async fn a_changed_row_is_named() {
         "UPDATE audit SET hash = NULL WHERE seq = 3",
         "UPDATE audit SET form = 2 WHERE seq = 3",
     ] {
-        let f = filled(5).await;
-        let mut conn = unguarded(&f).await;
+        let f = fixture_with_entries(5).await;
+        let mut conn = drop_audit_triggers(&f).await;
         sqlx::query(sql).execute(&mut conn).await.unwrap();
-        assert_eq!(found(&f.store, None).await, (AuditFinding::Altered, Some(3), None), "{sql}");
+        assert_eq!(verify(&f.store, None).await, (AuditFinding::Altered, Some(3), None), "{sql}");
     }
 }
 
 #[tokio::test]
-async fn missing_rows_are_named_and_new_ones_do_not_fill_the_gap() {
-    let f = filled(6).await;
-    let mut conn = unguarded(&f).await;
+async fn verification_reports_missing_entries_even_after_new_ones() {
+    let f = fixture_with_entries(6).await;
+    let mut conn = drop_audit_triggers(&f).await;
     sqlx::query("DELETE FROM audit WHERE seq IN (3, 4)").execute(&mut conn).await.unwrap();
-    assert_eq!(found(&f.store, None).await, (AuditFinding::Missing, Some(3), Some(4)));
+    assert_eq!(verify(&f.store, None).await, (AuditFinding::Missing, Some(3), Some(4)));
 
-    let f = filled(6).await;
-    let mut conn = unguarded(&f).await;
+    let f = fixture_with_entries(6).await;
+    let mut conn = drop_audit_triggers(&f).await;
     sqlx::query("DELETE FROM audit WHERE seq > 4").execute(&mut conn).await.unwrap();
-    assert_eq!(found(&f.store, None).await, (AuditFinding::Missing, Some(5), Some(6)));
+    assert_eq!(verify(&f.store, None).await, (AuditFinding::Missing, Some(5), Some(6)));
     let mut tx = f.store.begin().await.unwrap();
     assert_eq!(tx.insert_audit(&audit("anna", "noun.later")).await.unwrap(), 7);
     tx.commit().await.unwrap();
-    assert_eq!(found(&f.store, None).await, (AuditFinding::Missing, Some(5), Some(6)));
+    assert_eq!(verify(&f.store, None).await, (AuditFinding::Missing, Some(5), Some(6)));
 }
 
 #[tokio::test]
-async fn an_anchor_finds_an_end_that_was_cut_off_without_a_trace() {
-    let f = filled(6).await;
+async fn anchor_detects_truncation_that_left_no_other_trace() {
+    let f = fixture_with_entries(6).await;
     let (_, head) = f.store.audit_head().await.unwrap().unwrap();
-    let mut conn = unguarded(&f).await;
+    let mut conn = drop_audit_triggers(&f).await;
     for sql in ["DELETE FROM audit WHERE seq > 4", "UPDATE sqlite_sequence SET seq = 4 WHERE name = 'audit'"] {
         sqlx::query(sql).execute(&mut conn).await.unwrap();
     }
-    assert_eq!(found(&f.store, None).await.0, AuditFinding::Whole, "without an anchor nobody can tell");
-    assert_eq!(found(&f.store, Some(&head)).await, (AuditFinding::CutOff, Some(5), Some(6)));
+    assert_eq!(verify(&f.store, None).await.0, AuditFinding::Intact, "without an anchor nobody can tell");
+    assert_eq!(verify(&f.store, Some(&head)).await, (AuditFinding::CutOff, Some(5), Some(6)));
     let hash = head.rsplit(':').next().unwrap();
-    assert_eq!(found(&f.store, Some(hash)).await, (AuditFinding::CutOff, Some(5), None));
+    assert_eq!(verify(&f.store, Some(hash)).await, (AuditFinding::CutOff, Some(5), None));
     // Others in their place.
     let mut tx = f.store.begin().await.unwrap();
     for n in 0..2 {
         tx.insert_audit(&audit("anna", &format!("noun.false{n}"))).await.unwrap();
     }
     tx.commit().await.unwrap();
-    assert_eq!(found(&f.store, Some(&head)).await, (AuditFinding::Rewritten, Some(6), None));
+    assert_eq!(verify(&f.store, Some(&head)).await, (AuditFinding::Rewritten, Some(6), None));
 }
 
 #[tokio::test]
-async fn rows_of_older_releases_are_chained_once_and_that_is_said() {
-    let (dir, key, mut conn) = of_release(6).await;
+async fn hashes_of_old_entries_are_backfilled_once_and_logged() {
+    let (dir, key, mut conn) = database_at_schema(6).await;
     for n in 1..=2500 {
         let query =
             sqlx::query("INSERT INTO audit VALUES (?, 1000, 'anna', '::1', 'operation.start', 'demo', 'ok', '')");
@@ -135,19 +135,19 @@ async fn rows_of_older_releases_are_chained_once_and_that_is_said() {
     conn.close().await.unwrap();
 
     let store = Store::open(dir.path(), key).await.unwrap();
-    store.chain_older_audit(Timestamp(7)).await.unwrap();
-    store.chain_older_audit(Timestamp(8)).await.unwrap();
+    store.backfill_audit_hashes(Timestamp(7)).await.unwrap();
+    store.backfill_audit_hashes(Timestamp(8)).await.unwrap();
     let newest = &store.audit_page(None, 2).await.unwrap();
     assert_eq!((newest[0].seq, newest[0].action.as_str(), newest[0].at), (2501, "audit.chain", Timestamp(7)));
     assert_eq!((newest[0].object.as_str(), newest[1].seq), ("entries up to 2500", 2500));
-    assert!(store.verify_audit(None).await.unwrap().is_whole());
+    assert!(store.verify_audit(None).await.unwrap().is_intact());
     store.close().await;
     open(dir.path()).await;
 }
 
 #[tokio::test]
-async fn the_first_change_after_an_upgrade_chains_what_was_there() {
-    let (dir, key, mut conn) = of_release(6).await;
+async fn first_audit_write_after_an_upgrade_backfills_hashes() {
+    let (dir, key, mut conn) = database_at_schema(6).await;
     sqlx::query("INSERT INTO audit VALUES (4, 1000, 'anna', '', 'user.add', 'otto', 'ok', '')")
         .execute(&mut conn)
         .await
@@ -165,7 +165,7 @@ async fn the_first_change_after_an_upgrade_chains_what_was_there() {
     );
 }
 
-fn row(actor: &str, action: &str, object: &str, outcome: AuditOutcome, at: i64) -> NewAudit {
+fn audit_entry(actor: &str, action: &str, object: &str, outcome: AuditOutcome, at: i64) -> NewAudit {
     NewAudit {
         at: Timestamp(at),
         actor: actor.into(),
@@ -178,54 +178,54 @@ fn row(actor: &str, action: &str, object: &str, outcome: AuditOutcome, at: i64) 
 }
 
 #[tokio::test]
-async fn a_filter_finds_what_fits_all_of_it() {
+async fn audit_search_applies_all_filters_and_redaction() {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
     for new in [
-        row("anna", "host.add", "lab1", AuditOutcome::Ok, 10),
-        row("token:ci (anna)", "host.trust", "lab2", AuditOutcome::Denied, 20),
-        row("otto", "key.put", "/secret/a", AuditOutcome::Failed, 30),
-        row("otto", "keyring.put", "/b", AuditOutcome::Ok, 40),
+        audit_entry("anna", "host.add", "lab1", AuditOutcome::Ok, 10),
+        audit_entry("token:ci (anna)", "host.trust", "lab2", AuditOutcome::Denied, 20),
+        audit_entry("otto", "key.put", "/secret/a", AuditOutcome::Failed, 30),
+        audit_entry("otto", "keyring.put", "/b", AuditOutcome::Ok, 40),
     ] {
         tx.insert_audit(&new).await.unwrap();
     }
     tx.commit().await.unwrap();
-    let none = AuditFilter::default();
-    let seqs = async |filter: &AuditFilter, veil: Option<&AuditVeil>| -> Vec<i64> {
-        let down = f.store.audit_found(filter, veil, None, 10).await.unwrap();
-        let up = f.store.audit_after(filter, veil, (0, i64::MAX), 10).await.unwrap();
-        assert!(down.iter().rev().eq(up.iter()), "both ways find the same");
-        up.iter().map(|row| row.seq).collect()
+    let no_filter = AuditFilter::default();
+    let seqs = async |filter: &AuditFilter, redaction: Option<&AuditRedaction>| -> Vec<i64> {
+        let descending = f.store.search_audit(filter, redaction, None, 10).await.unwrap();
+        let ascending = f.store.audit_after(filter, redaction, (0, i64::MAX), 10).await.unwrap();
+        assert!(descending.iter().rev().eq(ascending.iter()), "both ways find the same");
+        ascending.iter().map(|row| row.seq).collect()
     };
-    let actor = |actor: &str| AuditFilter { actor: actor.into(), ..none.clone() };
-    let text = |text: &str| AuditFilter { text: text.into(), ..none.clone() };
-    assert_eq!(seqs(&none, None).await, [1, 2, 3, 4]);
+    let actor = |actor: &str| AuditFilter { actor: actor.into(), ..no_filter.clone() };
+    let text = |text: &str| AuditFilter { text: text.into(), ..no_filter.clone() };
+    assert_eq!(seqs(&no_filter, None).await, [1, 2, 3, 4]);
     assert_eq!(seqs(&actor(" ANNA"), None).await, [1, 2]);
-    assert_eq!(seqs(&AuditFilter { action: "host.".into(), ..none.clone() }, None).await, [1, 2]);
-    assert_eq!(seqs(&AuditFilter { object: "LAB".into(), actor: "ci".into(), ..none.clone() }, None).await, [2]);
-    assert_eq!(seqs(&AuditFilter { outcome: Some(AuditOutcome::Failed), ..none.clone() }, None).await, [3]);
-    let window = AuditFilter { from: Some(Timestamp(20)), until: Some(Timestamp(40)), ..none.clone() };
+    assert_eq!(seqs(&AuditFilter { action: "host.".into(), ..no_filter.clone() }, None).await, [1, 2]);
+    assert_eq!(seqs(&AuditFilter { object: "LAB".into(), actor: "ci".into(), ..no_filter.clone() }, None).await, [2]);
+    assert_eq!(seqs(&AuditFilter { outcome: Some(AuditOutcome::Failed), ..no_filter.clone() }, None).await, [3]);
+    let window = AuditFilter { from: Some(Timestamp(20)), until: Some(Timestamp(40)), ..no_filter.clone() };
     assert_eq!(seqs(&window, None).await, [2, 3]);
     assert_eq!(seqs(&text("otto put"), None).await, [3, 4]);
     assert_eq!(seqs(&text("50% LAB1"), None).await, [1, 2, 3, 4]);
     assert_eq!(seqs(&text("_ \""), None).await, [0; 0], "no character is special");
-    let page = f.store.audit_found(&actor("otto"), None, Some(4), 10).await.unwrap();
+    let page = f.store.search_audit(&actor("otto"), None, Some(4), 10).await.unwrap();
     assert_eq!(page.iter().map(|row| row.seq).collect::<Vec<_>>(), [3]);
 
     // What a reader does not see cannot be asked for either.
-    let veil = AuditVeil { own: None, actions: vec!["key.*".into()], detail: "hidden".into() };
-    assert_eq!(seqs(&AuditFilter { object: "/secret".into(), ..none.clone() }, Some(&veil)).await, [0; 0]);
-    assert_eq!(seqs(&text("secret"), Some(&veil)).await, [0; 0]);
-    assert_eq!(seqs(&text("50% otto"), Some(&veil)).await, [4]);
-    let seen = f.store.audit_found(&none, Some(&veil), None, 10).await.unwrap();
-    assert_eq!((seen[1].object.as_str(), seen[1].detail.as_str()), ("", "hidden"));
-    assert_eq!(seen[0].object, "/b", "only actions that the pattern means");
-    assert!(seen.iter().all(|row| row.hash.is_empty()), "a hash would prove a guess");
+    let redaction = AuditRedaction { only_user: None, actions: vec!["key.*".into()], detail: "hidden".into() };
+    assert_eq!(seqs(&AuditFilter { object: "/secret".into(), ..no_filter.clone() }, Some(&redaction)).await, [0; 0]);
+    assert_eq!(seqs(&text("secret"), Some(&redaction)).await, [0; 0]);
+    assert_eq!(seqs(&text("50% otto"), Some(&redaction)).await, [4]);
+    let entries = f.store.search_audit(&no_filter, Some(&redaction), None, 10).await.unwrap();
+    assert_eq!((entries[1].object.as_str(), entries[1].detail.as_str()), ("", "hidden"));
+    assert_eq!(entries[0].object, "/b", "only actions that the pattern means");
+    assert!(entries.iter().all(|row| row.hash.is_empty()), "a hash would prove a guess");
 }
 
 #[tokio::test]
-async fn a_cursor_never_goes_back() {
-    let f = filled(2).await;
+async fn audit_cursor_never_moves_back() {
+    let f = fixture_with_entries(2).await;
     assert_eq!(f.store.audit_cursor("a").await.unwrap(), AuditCursor::default());
     let set = async |cursor: AuditCursor| {
         let mut tx = f.store.begin().await.unwrap();
@@ -233,10 +233,10 @@ async fn a_cursor_never_goes_back() {
         tx.commit().await.unwrap();
         f.store.audit_cursor("a").await.unwrap()
     };
-    let there = AuditCursor { shipped: 2, at: Some(Timestamp(5)), ..AuditCursor::default() };
-    assert_eq!(set(there.clone()).await, there);
+    let delivered = AuditCursor { shipped: 2, shipped_at: Some(Timestamp(5)), ..AuditCursor::default() };
+    assert_eq!(set(delivered.clone()).await, delivered);
     let failing =
-        AuditCursor { shipped: 1, problem: "gone".into(), failing_since: Some(Timestamp(6)), ..there.clone() };
+        AuditCursor { shipped: 1, problem: "gone".into(), failing_since: Some(Timestamp(6)), ..delivered.clone() };
     assert_eq!(set(failing.clone()).await, AuditCursor { shipped: 2, ..failing });
     assert_eq!(f.store.audit_cursor("b").await.unwrap(), AuditCursor::default());
 }

@@ -6,7 +6,7 @@ use quorate_store::{CertificateName, NewOperation, rotate_master_key};
 use secrecy::ExposeSecret;
 
 #[tokio::test]
-async fn keys_survive_pruning_and_a_new_master_key_while_a_cluster_or_an_installation_needs_them() {
+async fn ca_keys_in_use_survive_pruning_and_master_key_rotation() {
     let f = Fixture::new().await;
     let ca = CertificateName::Ca(CaSlot::Current);
     let mut tx = f.store.begin().await.unwrap();
@@ -15,7 +15,8 @@ async fn keys_survive_pruning_and_a_new_master_key_while_a_cluster_or_an_install
         tx.put_certificate(&cluster_id(name), &ca, "certificate", &name.into()).await.unwrap();
     }
     tx.commit().await.unwrap();
-    f.accept(&NewOperation { cluster: Some(cluster_id("installing")), ..operation("a", "installing", &[]) }).await;
+    f.insert_operation(&NewOperation { cluster: Some(cluster_id("installing")), ..operation("a", "installing", &[]) })
+        .await;
 
     f.store.prune(Timestamp(1 << 50)).await.unwrap();
     f.store.close().await;

@@ -7,9 +7,9 @@ use quorate_domain::{
 };
 use quorate_store::{NewOperation, StoreError};
 
-fn claimed(result: Result<(), StoreError>) -> (String, String) {
+fn expect_claimed(result: Result<(), StoreError>) -> (String, String) {
     match result {
-        Err(StoreError::Claimed { by, what }) => (by.to_string(), what),
+        Err(StoreError::Claimed { holder, object }) => (holder.to_string(), object),
         other => panic!("not claimed: {other:?}"),
     }
 }
@@ -18,32 +18,32 @@ fn claimed(result: Result<(), StoreError>) -> (String, String) {
 async fn two_installs_cannot_share_a_host_or_a_name() {
     let f = Fixture::new().await;
     let [a, b, c] = f.hosts(["lab1", "lab2", "lab3"]).await;
-    f.accept(&operation("one", "demo", &[a.clone(), b.clone()])).await;
+    f.insert_operation(&operation("one", "demo", &[a.clone(), b.clone()])).await;
     let holder = operation_id("one").to_string();
 
     let mut tx = f.store.begin().await.unwrap();
     let shares_host = tx.insert_operation(&operation("two", "other", &[c.clone(), b.clone()])).await;
-    assert_eq!(claimed(shares_host), (holder.clone(), "host lab2".into()));
+    assert_eq!(expect_claimed(shares_host), (holder.clone(), "host lab2".into()));
     let mut by_name = operation("three", "DEMO", std::slice::from_ref(&c));
     by_name.cluster = Some(cluster_id("quite another"));
-    assert_eq!(claimed(tx.insert_operation(&by_name).await), (holder.clone(), "cluster DEMO".into()));
+    assert_eq!(expect_claimed(tx.insert_operation(&by_name).await), (holder.clone(), "cluster DEMO".into()));
     let mut by_id = operation("four", "renamed", std::slice::from_ref(&c));
     by_id.cluster = Some(cluster_id("demo"));
-    assert_eq!(claimed(tx.insert_operation(&by_id).await).0, holder);
+    assert_eq!(expect_claimed(tx.insert_operation(&by_id).await).0, holder);
     tx.commit().await.unwrap();
 
     assert_eq!(f.store.unfinished_operations().await.unwrap().len(), 1, "refused ones left rows");
     assert_eq!(f.store.claims_of_hosts().await.unwrap().len(), 2);
     assert_eq!(f.store.claims_of_clusters().await.unwrap(), [(cluster_id("demo"), operation_id("one"))]);
     assert_eq!(f.store.host(&a).await.unwrap().unwrap().operation, Some(operation_id("one")));
-    f.accept(&operation("five", "other", &[c])).await;
+    f.insert_operation(&operation("five", "other", &[c])).await;
 }
 
 #[tokio::test]
-async fn the_indexes_hold_the_claims_even_against_raw_sql() {
+async fn unique_indexes_enforce_claims_against_raw_sql() {
     let f = Fixture::new().await;
     let [a] = f.hosts(["lab1"]).await;
-    f.accept(&operation("one", "demo", &[a])).await;
+    f.insert_operation(&operation("one", "demo", &[a])).await;
     let mut raw = f.raw().await;
     let copy_with = |id: &'static str, cluster: &'static str, name: &'static str| {
         sqlx::query(
@@ -69,10 +69,10 @@ async fn the_indexes_hold_the_claims_even_against_raw_sql() {
 }
 
 #[tokio::test]
-async fn of_many_that_start_at_once_one_runs() {
+async fn only_one_of_several_concurrent_operations_starts() {
     let f = Fixture::new().await;
     let [a] = f.hosts(["lab1"]).await;
-    let tries: Vec<_> = (0..8)
+    let attempts: Vec<_> = (0..8)
         .map(|i| {
             let (store, host) = (f.store.clone(), a.clone());
             tokio::spawn(async move {
@@ -83,8 +83,8 @@ async fn of_many_that_start_at_once_one_runs() {
         })
         .collect();
     let mut started = 0;
-    for t in tries {
-        match t.await.unwrap() {
+    for attempt in attempts {
+        match attempt.await.unwrap() {
             Ok(()) => started += 1,
             Err(error) => assert!(matches!(error, StoreError::Claimed { .. }), "{error:?}"),
         }
@@ -93,36 +93,36 @@ async fn of_many_that_start_at_once_one_runs() {
 }
 
 #[tokio::test]
-async fn each_way_to_end_frees_the_claims() {
+async fn every_final_state_releases_the_claims() {
     use LogKind as K;
     let f = Fixture::new().await;
     let [a] = f.hosts(["lab1"]).await;
-    type Way<'a> = (&'a str, &'a [(u32, LogKind)], OperationState);
-    let ways: [Way; 3] = [
+    type Case<'a> = (&'a str, &'a [(u32, LogKind)], OperationState);
+    let cases: [Case; 3] = [
         ("done", &[(0, K::Started), (0, K::Succeeded), (1, K::Started), (1, K::Succeeded)], OperationState::Done),
         (
             "unwound",
             &[(0, K::Failed), (0, K::UndoRequested), (0, K::UndoStarted), (0, K::UndoFinished)],
-            OperationState::Unwound,
+            OperationState::RolledBack,
         ),
-        ("handed", &[(0, K::Failed), (0, K::HandedOver)], OperationState::HandedOver),
+        ("handed", &[(0, K::Failed), (0, K::FinishedManually)], OperationState::FinishedManually),
     ];
-    for (name, entries, end) in ways {
-        f.accept(&operation(name, "demo", std::slice::from_ref(&a))).await;
+    for (name, entries, final_state) in cases {
+        f.insert_operation(&operation(name, "demo", std::slice::from_ref(&a))).await;
         for (i, (step, kind)) in entries.iter().enumerate() {
             assert_eq!(f.store.claims_of_hosts().await.unwrap().len(), 1, "{name} holds before entry {i}");
             let mut tx = f.store.begin().await.unwrap();
             tx.append_log(&operation_id(name), *step, *kind, "", Timestamp(200)).await.unwrap();
             tx.commit().await.unwrap();
         }
-        assert_eq!(f.store.operation(&operation_id(name)).await.unwrap().unwrap().state, end);
+        assert_eq!(f.store.operation(&operation_id(name)).await.unwrap().unwrap().state, final_state);
         assert!(f.store.claims_of_hosts().await.unwrap().is_empty(), "{name} holds its host");
         assert!(f.store.claims_of_clusters().await.unwrap().is_empty(), "{name} holds its cluster");
     }
 }
 
 #[tokio::test]
-async fn hosts_that_are_not_registered_or_are_claimed_are_safe() {
+async fn unknown_host_cannot_be_claimed_and_claimed_host_cannot_be_deleted() {
     let f = Fixture::new().await;
     let [a] = f.hosts(["lab1"]).await;
     let mut tx = f.store.begin().await.unwrap();
@@ -130,28 +130,28 @@ async fn hosts_that_are_not_registered_or_are_claimed_are_safe() {
     let error = tx.insert_operation(&operation("one", "demo", &[a.clone(), unknown])).await.unwrap_err();
     assert!(matches!(error, StoreError::NotFound { .. }), "{error:?}");
     tx.insert_operation(&operation("two", "demo", std::slice::from_ref(&a))).await.unwrap();
-    assert_eq!(claimed(tx.delete_host(&a).await).1, "host lab1");
+    assert_eq!(expect_claimed(tx.delete_host(&a).await).1, "host lab1");
     tx.commit().await.unwrap();
     assert!(f.store.operation(&operation_id("one")).await.unwrap().is_none());
 }
 
 #[tokio::test]
-async fn what_is_about_the_console_itself_is_one_of_its_kind() {
+async fn console_wide_operations_are_exclusive_per_kind() {
     let f = Fixture::new().await;
     let [host] = f.hosts(["a"]).await;
-    let about_it = |name: &str, kind: &str| {
+    let without_cluster = |name: &str, kind: &str| {
         let new = operation(name, "", &[]);
         NewOperation { cluster: None, kind: kind.into(), ..new }
     };
-    f.accept(&NewOperation { hosts: vec![host], ..about_it("of a host", "rotate") }).await;
-    f.accept(&about_it("one", "rotate")).await;
-    f.accept(&about_it("other", "another")).await;
+    f.insert_operation(&NewOperation { hosts: vec![host], ..without_cluster("of a host", "rotate") }).await;
+    f.insert_operation(&without_cluster("one", "rotate")).await;
+    f.insert_operation(&without_cluster("other", "another")).await;
     let mut tx = f.store.begin().await.unwrap();
-    let second = claimed(tx.insert_operation(&about_it("two", "rotate")).await);
+    let second = expect_claimed(tx.insert_operation(&without_cluster("two", "rotate")).await);
     assert_eq!(second, (operation_id("one").to_string(), "this kind of operation".into()));
-    for kind in [LogKind::Started, LogKind::Failed, LogKind::HandedOver] {
+    for kind in [LogKind::Started, LogKind::Failed, LogKind::FinishedManually] {
         tx.append_log(&operation_id("one"), 0, kind, "", Timestamp(10)).await.unwrap();
     }
-    tx.insert_operation(&about_it("two", "rotate")).await.unwrap();
+    tx.insert_operation(&without_cluster("two", "rotate")).await.unwrap();
     tx.commit().await.unwrap();
 }

@@ -10,9 +10,9 @@ use quorate_store::{HostAddress, NewClusterEvent, SshKeyKind, SshKeyRow, StoreEr
 use secrecy::{ExposeSecret, SecretString};
 
 #[tokio::test]
-async fn a_host_comes_back_as_it_was_written() {
+async fn host_round_trips() {
     let f = Fixture::new().await;
-    let [id, way] = f.hosts(["lab1", "way"]).await;
+    let [id, jump_host] = f.hosts(["lab1", "way"]).await;
     assert_eq!(f.store.host(&id).await.unwrap(), Some(host("lab1")));
     let key = HostKey {
         algorithm: "ssh-ed25519".into(),
@@ -21,43 +21,43 @@ async fn a_host_comes_back_as_it_was_written() {
     };
     let trust = Trust::Trusted { keys: vec![key], ca: None };
     let contact = Contact::Failed { at: Timestamp(4), reason: "no route".into() };
-    let to = HostAddress {
+    let settings = HostAddress {
         name: "db1".into(),
         address: "fd00::1".into(),
         port: 2222,
         user: "root".into(),
-        jump: Some(way.clone()),
+        jump: Some(jump_host.clone()),
         key: None,
         elevation: Elevation::SudoPassword,
     };
     let mut tx = f.store.begin().await.unwrap();
     tx.set_host_trust(&id, &trust).await.unwrap();
     tx.set_host_contact(&id, &contact).await.unwrap();
-    tx.edit_host(&id, &to).await.unwrap();
+    tx.edit_host(&id, &settings).await.unwrap();
     tx.commit().await.unwrap();
     let row = f.store.host(&id).await.unwrap().unwrap();
     assert_eq!((row.trust.clone(), row.contact.clone(), row.target()), (trust, contact, "root@[fd00::1]:2222".into()));
-    assert_eq!((row.jump.as_ref(), &f.store.hosts().await.unwrap()[0]), (Some(&way), &row));
+    assert_eq!((row.jump.as_ref(), &f.store.hosts().await.unwrap()[0]), (Some(&jump_host), &row));
 }
 
 #[tokio::test]
-async fn a_host_that_others_are_reached_through_stays_until_they_are_not() {
+async fn jump_host_cannot_be_deleted_while_in_use() {
     let f = Fixture::new().await;
-    let [way] = f.hosts(["way"]).await;
-    let beyond = HostSummary { jump: Some(way.clone()), key: None, ..host("lab1") };
+    let [jump_host] = f.hosts(["way"]).await;
+    let inner_host = HostSummary { jump: Some(jump_host.clone()), key: None, ..host("lab1") };
     let mut tx = f.store.begin().await.unwrap();
-    tx.insert_host(&beyond).await.unwrap();
-    let error = tx.delete_host(&way).await.unwrap_err();
+    tx.insert_host(&inner_host).await.unwrap();
+    let error = tx.delete_host(&jump_host).await.unwrap_err();
     assert!(matches!(&error, StoreError::Conflict { field: "", .. }), "{error:?}");
     assert!(error.to_string().contains("lab1 is reached through way"), "{error}");
-    tx.delete_host(&beyond.id).await.unwrap();
-    tx.delete_host(&way).await.unwrap();
+    tx.delete_host(&inner_host.id).await.unwrap();
+    tx.delete_host(&jump_host).await.unwrap();
     tx.commit().await.unwrap();
     assert_eq!(f.store.hosts().await.unwrap(), []);
 }
 
 #[tokio::test]
-async fn a_key_that_hosts_are_entered_with_stays_and_goes_with_what_is_sealed_of_it() {
+async fn ssh_key_is_deleted_with_its_secret_only_when_unused() {
     let f = Fixture::new().await;
     let (key, agent) = (ssh_key("build"), SshKeyRow { kind: SshKeyKind::Agent("/run/a".into()), ..ssh_key("agent") });
     let private = SecretString::from("a private key");
@@ -66,34 +66,35 @@ async fn a_key_that_hosts_are_entered_with_stays_and_goes_with_what_is_sealed_of
     tx.insert_ssh_key(&agent, None).await.unwrap();
     let error = tx.insert_ssh_key(&SshKeyRow { name: "AGENT".into(), ..agent.clone() }, None).await.unwrap_err();
     assert!(matches!(error, StoreError::Conflict { .. }), "{error:?}");
-    let entered = HostSummary { key: Some(key.id.clone()), ..host("lab1") };
-    tx.insert_host(&entered).await.unwrap();
+    let keyed_host = HostSummary { key: Some(key.id.clone()), ..host("lab1") };
+    tx.insert_host(&keyed_host).await.unwrap();
     let error = tx.delete_ssh_key(&key.id).await.unwrap_err();
     assert!(error.to_string().contains("this SSH key is used by lab1"), "{error}");
     tx.commit().await.unwrap();
 
-    assert_eq!(f.store.host(&entered.id).await.unwrap(), Some(entered.clone()));
+    assert_eq!(f.store.host(&keyed_host.id).await.unwrap(), Some(keyed_host.clone()));
     assert_eq!(f.store.ssh_keys().await.unwrap(), [agent.clone(), key.clone()]);
     assert_eq!(f.store.ssh_key(&key.id).await.unwrap().as_ref(), Some(&key));
     assert_eq!(f.store.private_ssh_key(&key.id).await.unwrap().unwrap().expose_secret(), "a private key");
     assert!(f.store.private_ssh_key(&agent.id).await.unwrap().is_none());
-    let before = SshKeyRow { own_until: Some(Timestamp(9)), ..ssh_key("before") };
+    let former_key = SshKeyRow { own_until: Some(Timestamp(9)), ..ssh_key("before") };
     let mut tx = f.store.begin().await.unwrap();
-    tx.insert_ssh_key(&before, Some((SecretId::from_random([2; 10]), &private))).await.unwrap();
-    tx.set_host_key(&entered.id, Some(&before.id)).await.unwrap();
+    tx.insert_ssh_key(&former_key, Some((SecretId::from_random([2; 10]), &private))).await.unwrap();
+    tx.set_host_key(&keyed_host.id, Some(&former_key.id)).await.unwrap();
     tx.delete_ssh_key(&key.id).await.unwrap();
-    let error = tx.delete_ssh_key(&before.id).await.unwrap_err();
+    let error = tx.delete_ssh_key(&former_key.id).await.unwrap_err();
     assert!(error.to_string().contains("this SSH key is used by lab1"), "{error}");
     tx.commit().await.unwrap();
-    assert_eq!(f.store.ssh_keys().await.unwrap(), [agent.clone(), before.clone()]);
+    assert_eq!(f.store.ssh_keys().await.unwrap(), [agent.clone(), former_key.clone()]);
     let mut tx = f.store.begin().await.unwrap();
-    tx.set_host_key(&entered.id, None).await.unwrap();
-    tx.delete_ssh_key(&before.id).await.unwrap();
+    tx.set_host_key(&keyed_host.id, None).await.unwrap();
+    tx.delete_ssh_key(&former_key.id).await.unwrap();
     tx.commit().await.unwrap();
-    assert_eq!(f.store.host(&entered.id).await.unwrap().unwrap().key, None);
+    assert_eq!(f.store.host(&keyed_host.id).await.unwrap().unwrap().key, None);
     assert_eq!(f.store.ssh_keys().await.unwrap(), [agent]);
-    let kept: i64 = sqlx::query_scalar("SELECT count(*) FROM secrets").fetch_one(&mut f.raw().await).await.unwrap();
-    assert_eq!(kept, 0, "nothing of the private key is left");
+    let secret_count: i64 =
+        sqlx::query_scalar("SELECT count(*) FROM secrets").fetch_one(&mut f.raw().await).await.unwrap();
+    assert_eq!(secret_count, 0, "nothing of the private key is left");
 }
 
 #[tokio::test]
@@ -109,7 +110,7 @@ async fn names_and_targets_of_hosts_are_unique() {
     same_target.address = "lab1.example.net".into();
     let error = tx.insert_host(&same_target).await.unwrap_err();
     assert!(matches!(error, StoreError::Conflict { field: "target", .. }), "{error:?}");
-    let to = HostAddress {
+    let settings = HostAddress {
         name: "lab1".into(),
         address: "x".into(),
         port: 22,
@@ -118,12 +119,12 @@ async fn names_and_targets_of_hosts_are_unique() {
         key: None,
         elevation: Elevation::Root,
     };
-    let error = tx.edit_host(&b, &to).await.unwrap_err();
+    let error = tx.edit_host(&b, &settings).await.unwrap_err();
     assert!(matches!(error, StoreError::Conflict { field: "name", .. }), "{error:?}");
 }
 
 #[tokio::test]
-async fn a_sudo_password_is_replaced_taken_away_and_goes_with_its_host() {
+async fn sudo_password_is_replaced_and_deleted_with_its_host() {
     let f = Fixture::new().await;
     let [id] = f.hosts(["lab1"]).await;
     for (n, password) in [(1, "first"), (2, "second")] {
@@ -135,17 +136,17 @@ async fn a_sudo_password_is_replaced_taken_away_and_goes_with_its_host() {
         assert!(f.store.host(&id).await.unwrap().unwrap().has_password);
     }
     let mut raw = f.raw().await;
-    let kept = || sqlx::query_scalar::<_, i64>("SELECT count(*) FROM secrets");
-    assert_eq!(kept().fetch_one(&mut raw).await.unwrap(), 1, "the first password was left behind");
+    let secret_count = || sqlx::query_scalar::<_, i64>("SELECT count(*) FROM secrets");
+    assert_eq!(secret_count().fetch_one(&mut raw).await.unwrap(), 1, "the first password was left behind");
     let mut tx = f.store.begin().await.unwrap();
     tx.delete_host(&id).await.unwrap();
     tx.commit().await.unwrap();
-    assert_eq!(kept().fetch_one(&mut raw).await.unwrap(), 0);
+    assert_eq!(secret_count().fetch_one(&mut raw).await.unwrap(), 0);
     assert!(f.store.host_password(&id).await.unwrap().is_none());
 }
 
 #[tokio::test]
-async fn a_cluster_is_registered_once_and_keeps_its_hosts() {
+async fn cluster_is_registered_once_and_its_hosts_cannot_be_reused() {
     let f = Fixture::new().await;
     let [a, b] = f.hosts(["lab1", "lab2"]).await;
     let demo = cluster("demo", &[b.clone(), a.clone()]);
@@ -172,12 +173,12 @@ async fn a_cluster_is_registered_once_and_keeps_its_hosts() {
     tx.update_cluster(&demo.id, None, Some("restored")).await.unwrap();
     tx.delete_host(&a).await.unwrap();
     tx.commit().await.unwrap();
-    let now = f.store.cluster(&demo.id).await.unwrap().unwrap();
-    assert_eq!((now.members.len(), now.quota, now.token.as_str()), (1, demo.quota, "restored"));
+    let updated = f.store.cluster(&demo.id).await.unwrap().unwrap();
+    assert_eq!((updated.members.len(), updated.quota, updated.token.as_str()), (1, demo.quota, "restored"));
 }
 
 #[tokio::test]
-async fn a_cluster_is_forgotten_only_when_no_operation_works_on_it() {
+async fn cluster_cannot_be_deleted_during_an_operation() {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
@@ -191,7 +192,7 @@ async fn a_cluster_is_forgotten_only_when_no_operation_works_on_it() {
 }
 
 #[tokio::test]
-async fn events_are_numbered_and_those_of_forgotten_clusters_are_left_out() {
+async fn events_are_numbered_and_skipped_for_removed_clusters() {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
@@ -203,10 +204,10 @@ async fn events_are_numbered_and_those_of_forgotten_clusters_are_left_out() {
         text: text.into(),
     };
     let events = [event("demo", "a"), event("gone", "b"), event("demo", "c")];
-    let kept = f.store.append_cluster_events(&events).await.unwrap();
-    assert_eq!(kept.iter().map(|e| e.text.as_str()).collect::<Vec<_>>(), ["a", "c"]);
+    let stored = f.store.append_cluster_events(&events).await.unwrap();
+    assert_eq!(stored.iter().map(|e| e.text.as_str()).collect::<Vec<_>>(), ["a", "c"]);
     let newest = f.store.cluster_events(&cluster_id("demo"), None, 1).await.unwrap();
-    assert_eq!(newest, kept[1..]);
+    assert_eq!(newest, stored[1..]);
     let before = f.store.cluster_events(&cluster_id("demo"), Some(newest[0].seq), 10).await.unwrap();
-    assert_eq!(before, kept[..1]);
+    assert_eq!(before, stored[..1]);
 }

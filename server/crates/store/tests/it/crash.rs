@@ -1,19 +1,19 @@
 //! A process that dies leaves what was committed and nothing else.
 
 use crate::{
-    people::audit,
     support::{Fixture, open, operation, operation_id, user},
+    users::audit,
 };
 use quorate_domain::{Timestamp, operation::LogKind};
 use quorate_store::DataDirLock;
 use std::{path::Path, process::Command};
 
-const DIR: &str = "QUORATE_STORE_CRASH_DIR";
+const DIR_VARIABLE: &str = "QUORATE_STORE_CRASH_DIR";
 
 /// Not a test by itself: the process that dies.
 #[tokio::test]
 async fn crashing_child() {
-    let Ok(dir) = std::env::var(DIR) else { return };
+    let Ok(dir) = std::env::var(DIR_VARIABLE) else { return };
     let dir = Path::new(&dir);
     let _lock = DataDirLock::acquire(dir).unwrap();
     let store = open(dir).await;
@@ -29,11 +29,11 @@ async fn crashing_child() {
 }
 
 #[tokio::test]
-async fn a_killed_process_leaves_what_was_committed_and_no_lock() {
+async fn crash_keeps_only_committed_changes_and_releases_the_lock() {
     let dir = tempfile::tempdir().unwrap();
     let child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "crash::crashing_child"])
-        .env(DIR, dir.path())
+        .env(DIR_VARIABLE, dir.path())
         .output()
         .unwrap();
     assert!(!child.status.success());
@@ -48,7 +48,7 @@ async fn a_killed_process_leaves_what_was_committed_and_no_lock() {
 }
 
 #[tokio::test]
-async fn a_dropped_change_leaves_nothing_and_frees_the_writer() {
+async fn dropped_transaction_rolls_back_and_frees_the_writer() {
     let f = Fixture::new().await;
     for _ in 0..3 {
         let mut tx = f.store.begin().await.unwrap();
@@ -67,14 +67,14 @@ async fn a_dropped_change_leaves_nothing_and_frees_the_writer() {
 }
 
 #[tokio::test]
-async fn a_cancelled_change_leaves_nothing() {
+async fn cancelled_transaction_rolls_back() {
     let f = Fixture::new().await;
     let store = f.store.clone();
-    let (began, wait) = tokio::sync::oneshot::channel();
+    let (started, wait) = tokio::sync::oneshot::channel();
     let task = tokio::spawn(async move {
         let mut tx = store.begin().await.unwrap();
         tx.insert_user(&user("lost")).await.unwrap();
-        began.send(()).unwrap();
+        started.send(()).unwrap();
         std::future::pending::<()>().await;
         tx.commit().await.unwrap();
     });

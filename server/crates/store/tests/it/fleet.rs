@@ -1,13 +1,13 @@
 //! Notes of clusters, saved filters, and the page of all clusters in few statements.
 
 use crate::{
-    snapshots::{drill, filled, good, snapshot},
+    snapshots::{drill, fixture_with_vault, good_snapshot, snapshot_from_row},
     support::{Fixture, cluster, cluster_id, user},
 };
 use quorate_domain::{
     Timestamp,
     fleet::{ClusterNotes, Maintenance, SavedFilter},
-    snapshots::{Drill, Origin, Snapshot, SnapshotState},
+    snapshots::{Drill, Snapshot, SnapshotOrigin, SnapshotState},
 };
 use quorate_store::StoreError;
 
@@ -22,7 +22,7 @@ fn maintenance() -> Maintenance {
 }
 
 #[tokio::test]
-async fn notes_are_kept_until_their_cluster_is_forgotten() {
+async fn notes_are_kept_until_the_cluster_is_deleted() {
     let f = Fixture::new().await;
     let id = cluster_id("demo");
     assert_eq!(f.store.notes_of(&id).await.unwrap(), ClusterNotes::default());
@@ -31,27 +31,27 @@ async fn notes_are_kept_until_their_cluster_is_forgotten() {
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
     tx.set_maintenance(&id, Some(&maintenance())).await.unwrap();
     tx.set_labels(&id, &labels).await.unwrap();
-    let both = ClusterNotes { labels: labels.to_vec(), maintenance: Some(maintenance()), ..ClusterNotes::default() };
-    assert_eq!(tx.notes_of(&id).await.unwrap(), both);
+    let notes = ClusterNotes { labels: labels.to_vec(), maintenance: Some(maintenance()), ..ClusterNotes::default() };
+    assert_eq!(tx.notes_of(&id).await.unwrap(), notes);
     tx.commit().await.unwrap();
-    assert_eq!(f.store.notes_of(&id).await.unwrap(), both);
+    assert_eq!(f.store.notes_of(&id).await.unwrap(), notes);
 
     let mut tx = f.store.begin().await.unwrap();
-    tx.take_back_cluster(&id).await.unwrap();
+    tx.unregister_cluster(&id).await.unwrap();
     tx.commit().await.unwrap();
-    assert_eq!(f.store.notes_of(&id).await.unwrap(), both, "it could come back under this id");
+    assert_eq!(f.store.notes_of(&id).await.unwrap(), notes, "it could come back under this id");
 
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
     tx.set_maintenance(&id, None).await.unwrap();
-    assert_eq!(tx.notes_of(&id).await.unwrap(), ClusterNotes { maintenance: None, ..both });
+    assert_eq!(tx.notes_of(&id).await.unwrap(), ClusterNotes { maintenance: None, ..notes });
     tx.delete_cluster(&id).await.unwrap();
     assert_eq!(tx.notes_of(&id).await.unwrap(), ClusterNotes::default(), "in the same transaction");
     tx.commit().await.unwrap();
 }
 
 #[tokio::test]
-async fn filters_are_their_users_and_one_of_a_name_whatever_its_case() {
+async fn saved_filters_are_per_user_and_names_ignore_case() {
     let f = Fixture::new().await;
     let (anna, carl) = (user("anna"), user("carl"));
     let filter = |name: &str, query: &str| SavedFilter { name: name.into(), query: query.into() };
@@ -77,37 +77,50 @@ async fn filters_are_their_users_and_one_of_a_name_whatever_its_case() {
 }
 
 #[tokio::test]
-async fn how_all_backups_stand_is_read_as_it_is_read_of_each() {
-    let f = filled().await;
+async fn batch_backup_status_matches_the_per_cluster_queries() {
+    let f = fixture_with_vault().await;
     let (demo, other) = (cluster_id("demo"), cluster_id("other"));
-    let of = |n: u8, row: Snapshot| Snapshot { cluster: Some(other.clone()), name: format!("{n}-other.db"), ..row };
-    let drill = |n: u8, of: &quorate_domain::ClusterId| Drill { cluster: Some(of.clone()), ..drill(n) };
+    let in_other =
+        |n: u8, row: Snapshot| Snapshot { cluster: Some(other.clone()), name: format!("{n}-other.db"), ..row };
+    let drill = |n: u8, in_other: &quorate_domain::ClusterId| Drill { cluster: Some(in_other.clone()), ..drill(n) };
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("other", &[])).await.unwrap();
     tx.insert_cluster(&cluster("bare", &[])).await.unwrap();
-    let failed = Snapshot { state: SnapshotState::Failed, ..snapshot(3) };
-    let upload = Snapshot { origin: Origin::Upload, ..good(9) };
-    let gone = Snapshot { cluster: None, name: "gone.db".into(), ..good(8) };
-    for row in [good(1), good(2), failed, upload, gone, of(4, good(4)), of(5, snapshot(5))] {
+    let failed = Snapshot { state: SnapshotState::Failed, ..snapshot_from_row(3) };
+    let upload = Snapshot { origin: SnapshotOrigin::Upload, ..good_snapshot(9) };
+    let orphan = Snapshot { cluster: None, name: "gone.db".into(), ..good_snapshot(8) };
+    for row in [
+        good_snapshot(1),
+        good_snapshot(2),
+        failed,
+        upload,
+        orphan,
+        in_other(4, good_snapshot(4)),
+        in_other(5, snapshot_from_row(5)),
+    ] {
         tx.insert_snapshot(&row).await.unwrap();
     }
-    for (n, of, problem) in [(1, &demo, ""), (2, &demo, "it did not come back"), (3, &other, "")] {
-        tx.insert_drill(&drill(n, of)).await.unwrap();
-        let ended = Drill { problem: problem.into(), ..drill(n, of) };
-        tx.end_drill(&ended, Timestamp(50)).await.unwrap();
+    for (n, in_other, problem) in [(1, &demo, ""), (2, &demo, "it did not come back"), (3, &other, "")] {
+        tx.insert_drill(&drill(n, in_other)).await.unwrap();
+        let finished = Drill { problem: problem.into(), ..drill(n, in_other) };
+        tx.finish_drill(&finished, Timestamp(50)).await.unwrap();
     }
     tx.insert_drill(&drill(4, &demo)).await.unwrap();
     tx.commit().await.unwrap();
 
     let rows = f.store.backup_rows().await.unwrap();
-    assert_eq!((rows.good.len(), rows.newest.len(), rows.drilled.len(), rows.drills.len()), (2, 2, 2, 2));
+    assert_eq!(
+        (rows.good_snapshots.len(), rows.newest_snapshots.len(), rows.successful_drills.len(), rows.drills.len()),
+        (2, 2, 2, 2)
+    );
     for id in [&demo, &other, &cluster_id("bare")] {
-        let snapshot = |all: &[Snapshot]| all.iter().find(|row| row.cluster.as_ref() == Some(id)).cloned();
-        let drill = |all: &[Drill]| all.iter().find(|row| row.cluster.as_ref() == Some(id)).cloned();
+        let snapshot =
+            |rows_of_kind: &[Snapshot]| rows_of_kind.iter().find(|row| row.cluster.as_ref() == Some(id)).cloned();
+        let drill = |rows_of_kind: &[Drill]| rows_of_kind.iter().find(|row| row.cluster.as_ref() == Some(id)).cloned();
         let good = f.store.newest_snapshot(id, Some(SnapshotState::Good)).await.unwrap();
-        assert_eq!(snapshot(&rows.good), good);
-        assert_eq!(snapshot(&rows.newest), f.store.newest_snapshot(id, None).await.unwrap());
-        assert_eq!(drill(&rows.drilled), f.store.newest_drill(id, true).await.unwrap());
+        assert_eq!(snapshot(&rows.good_snapshots), good);
+        assert_eq!(snapshot(&rows.newest_snapshots), f.store.newest_snapshot(id, None).await.unwrap());
+        assert_eq!(drill(&rows.successful_drills), f.store.newest_drill(id, true).await.unwrap());
         assert_eq!(drill(&rows.drills), f.store.newest_drill(id, false).await.unwrap());
     }
 }

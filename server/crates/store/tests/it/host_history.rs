@@ -3,20 +3,20 @@
 use crate::support::{Fixture, cluster, cluster_id, operation, operation_id};
 use quorate_domain::{
     HostId, Seen, Timestamp,
-    host_history::{HistoryMark, HostEvent, HostEventKind},
+    host_history::{HistoryCursor, HostEvent, HostEventKind},
     operation::{LogKind, OperationState},
 };
-use quorate_store::{EVENT_DAYS, NewHostEvent, NewOperation, Pruned};
+use quorate_store::{EVENT_DAYS, NewHostEvent, NewOperation, PruneCounts};
 
-async fn tell(f: &Fixture, host: &HostId, at: i64, kind: HostEventKind, text: &str) {
+async fn add_event(f: &Fixture, host: &HostId, at: i64, kind: HostEventKind, text: &str) {
     let mut tx = f.store.begin().await.unwrap();
     let event = NewHostEvent { at: Timestamp(at), kind, actor: "anna", text };
     tx.insert_host_event(host, event).await.unwrap();
     tx.commit().await.unwrap();
 }
 
-async fn page(f: &Fixture, host: &HostId, before: HistoryMark, limit: u32, seen: &Seen) -> Vec<HostEvent> {
-    f.store.host_history(host, before, limit, seen).await.unwrap()
+async fn page(f: &Fixture, host: &HostId, before: HistoryCursor, limit: u32, visibility: &Seen) -> Vec<HostEvent> {
+    f.store.host_history(host, before, limit, visibility).await.unwrap()
 }
 
 fn texts(events: &[HostEvent]) -> Vec<&str> {
@@ -24,76 +24,76 @@ fn texts(events: &[HostEvent]) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn events_and_operations_stand_in_one_order_and_no_page_loses_or_repeats_one() {
+async fn history_merges_events_and_operations_and_pages_without_gaps() {
     let f = Fixture::new().await;
     let [a, b] = f.hosts(["lab1", "lab2"]).await;
     for n in 0..5 {
-        tell(&f, &a, 100, HostEventKind::Labelled, &format!("label {n}")).await;
+        add_event(&f, &a, 100, HostEventKind::Labelled, &format!("label {n}")).await;
     }
-    tell(&f, &a, 99, HostEventKind::Added, "added").await;
-    tell(&f, &b, 100, HostEventKind::Added, "another's").await;
+    add_event(&f, &a, 99, HostEventKind::Added, "added").await;
+    add_event(&f, &b, 100, HostEventKind::Added, "another's").await;
     // It begins at 100, as the labels do.
     f.accept(&operation("one", "demo", std::slice::from_ref(&a))).await;
     let mut tx = f.store.begin().await.unwrap();
     tx.append_log(&operation_id("one"), 0, LogKind::Failed, "no route", Timestamp(101)).await.unwrap();
-    tx.append_log(&operation_id("one"), 0, LogKind::HandedOver, "", Timestamp(102)).await.unwrap();
+    tx.append_log(&operation_id("one"), 0, LogKind::FinishedManually, "", Timestamp(102)).await.unwrap();
     tx.commit().await.unwrap();
     let later = NewOperation { started_at: Timestamp(200), ..operation("two", "demo", std::slice::from_ref(&a)) };
     f.accept(&later).await;
 
-    let whole = page(&f, &a, HistoryMark::END, 50, &Seen::default()).await;
-    let wanted =
+    let all_events = page(&f, &a, HistoryCursor::END, 50, &Seen::default()).await;
+    let expected =
         ["Install demo", "Install demo", "label 4", "label 3", "label 2", "label 1", "label 0", "added"];
-    assert_eq!(texts(&whole), wanted);
-    assert_eq!((whole[0].state, whole[1].state), (Some(OperationState::Running), Some(OperationState::HandedOver)));
-    assert_eq!((whole[1].operation.clone(), whole[2].operation.clone()), (Some(operation_id("one")), None));
-    assert_eq!((whole[1].kind, whole[2].kind), (HostEventKind::Operation, HostEventKind::Labelled));
+    assert_eq!(texts(&all_events), expected);
+    assert_eq!((all_events[0].state, all_events[1].state), (Some(OperationState::Running), Some(OperationState::FinishedManually)));
+    assert_eq!((all_events[1].operation.clone(), all_events[2].operation.clone()), (Some(operation_id("one")), None));
+    assert_eq!((all_events[1].kind, all_events[2].kind), (HostEventKind::Operation, HostEventKind::Labelled));
 
-    let (mut before, mut read) = (HistoryMark::END, Vec::new());
+    let (mut before, mut read) = (HistoryCursor::END, Vec::new());
     loop {
         let next = page(&f, &a, before, 3, &Seen::default()).await;
         let Some(last) = next.last() else { break };
         before = last.mark.parse().unwrap();
         read.extend(next);
     }
-    assert_eq!(read, whole);
+    assert_eq!(read, all_events);
 }
 
 #[tokio::test]
-async fn what_tells_of_a_cluster_is_read_by_who_sees_it() {
+async fn cluster_related_events_respect_cluster_visibility() {
     let f = Fixture::new().await;
     let [a] = f.hosts(["lab1"]).await;
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("demo", std::slice::from_ref(&a))).await.unwrap();
     tx.commit().await.unwrap();
-    tell(&f, &a, 10, HostEventKind::Machine, "kernel").await;
-    tell(&f, &a, 20, HostEventKind::Etcd, "etcd of demo").await;
+    add_event(&f, &a, 10, HostEventKind::Machine, "kernel").await;
+    add_event(&f, &a, 20, HostEventKind::Etcd, "etcd of demo").await;
     f.accept(&operation("one", "demo", std::slice::from_ref(&a))).await;
-    let seen = async |seen: Seen| texts(&page(&f, &a, HistoryMark::END, 9, &seen).await).join(", ");
-    assert_eq!(seen(Seen::default()).await, "Install demo, etcd of demo, kernel");
-    assert_eq!(seen(Seen::AllBut(vec![cluster_id("demo")])).await, "kernel");
-    assert_eq!(seen(Seen::Only(vec![cluster_id("other")])).await, "kernel");
-    assert_eq!(seen(Seen::Only(vec![cluster_id("demo")])).await, "Install demo, etcd of demo, kernel");
+    let visible = async |seen: Seen| texts(&page(&f, &a, HistoryCursor::END, 9, &seen).await).join(", ");
+    assert_eq!(visible(Seen::default()).await, "Install demo, etcd of demo, kernel");
+    assert_eq!(visible(Seen::AllExcept(vec![cluster_id("demo")])).await, "kernel");
+    assert_eq!(visible(Seen::Only(vec![cluster_id("other")])).await, "kernel");
+    assert_eq!(visible(Seen::Only(vec![cluster_id("demo")])).await, "Install demo, etcd of demo, kernel");
     // It carries nothing any more: what is found of etcd then is still of the cluster that was worked on last.
     let mut tx = f.store.begin().await.unwrap();
     tx.set_cluster_members(&cluster_id("demo"), &[]).await.unwrap();
     tx.commit().await.unwrap();
-    tell(&f, &a, 200, HostEventKind::Etcd, "etcd is gone").await;
-    assert_eq!(seen(Seen::AllBut(vec![cluster_id("demo")])).await, "kernel");
+    add_event(&f, &a, 200, HostEventKind::Etcd, "etcd is gone").await;
+    assert_eq!(visible(Seen::AllExcept(vec![cluster_id("demo")])).await, "kernel");
 }
 
 #[tokio::test]
-async fn events_go_with_their_days_and_with_their_host() {
+async fn host_events_are_pruned_and_deleted_with_their_host() {
     const DAY: i64 = 24 * 60 * 60 * 1000;
     let f = Fixture::new().await;
     let [a] = f.hosts(["lab1"]).await;
     let now = 1000 * DAY;
-    tell(&f, &a, now - EVENT_DAYS * DAY - 1, HostEventKind::Back, "old").await;
-    tell(&f, &a, now - EVENT_DAYS * DAY, HostEventKind::Back, "new").await;
-    assert_eq!(f.store.prune(Timestamp(now)).await.unwrap(), Pruned { host_events: 1, ..Pruned::default() });
-    assert_eq!(texts(&page(&f, &a, HistoryMark::END, 9, &Seen::default()).await), ["new"]);
+    add_event(&f, &a, now - EVENT_DAYS * DAY - 1, HostEventKind::Back, "old").await;
+    add_event(&f, &a, now - EVENT_DAYS * DAY, HostEventKind::Back, "new").await;
+    assert_eq!(f.store.prune(Timestamp(now)).await.unwrap(), PruneCounts { host_events: 1, ..PruneCounts::default() });
+    assert_eq!(texts(&page(&f, &a, HistoryCursor::END, 9, &Seen::default()).await), ["new"]);
     let mut tx = f.store.begin().await.unwrap();
     tx.delete_host(&a).await.unwrap();
     tx.commit().await.unwrap();
-    assert_eq!(page(&f, &a, HistoryMark::END, 9, &Seen::default()).await, []);
+    assert_eq!(page(&f, &a, HistoryCursor::END, 9, &Seen::default()).await, []);
 }

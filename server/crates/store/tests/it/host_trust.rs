@@ -4,7 +4,7 @@ use crate::support::{Fixture, host_id};
 use quorate_domain::{
     HostCaId, Timestamp,
     host::{HostKey, Trust},
-    ssh_key::PublicHalf,
+    ssh_key::SshPublicKey,
 };
 use quorate_store::{HostCaRow, PastedKeys, StoreError};
 
@@ -13,20 +13,25 @@ fn key(name: &str) -> HostKey {
 }
 
 #[tokio::test]
-async fn an_authority_stays_while_a_host_is_trusted_by_it() {
+async fn host_ca_cannot_be_deleted_while_a_host_is_trusted_through_it() {
     let fixture = Fixture::new().await;
     let [host] = fixture.hosts(["lab1"]).await;
     let id = HostCaId::from_random([1; 10]);
-    let half = PublicHalf { line: "ssh-ed25519 AAAA".into(), fingerprint: "SHA256:x".into() };
-    let row =
-        HostCaRow { id: id.clone(), name: "corp".into(), patterns: "*".into(), key: half, created_at: Timestamp(1) };
+    let public_key = SshPublicKey { line: "ssh-ed25519 AAAA".into(), fingerprint: "SHA256:x".into() };
+    let row = HostCaRow {
+        id: id.clone(),
+        name: "corp".into(),
+        patterns: "*".into(),
+        key: public_key,
+        created_at: Timestamp(1),
+    };
     let mut tx = fixture.store.begin().await.unwrap();
     tx.insert_host_ca(&row).await.unwrap();
-    let again = HostCaRow { id: HostCaId::from_random([2; 10]), name: "Corp".into(), ..row.clone() };
-    assert!(matches!(tx.insert_host_ca(&again).await, Err(StoreError::Conflict { field: "name", .. })));
+    let duplicate = HostCaRow { id: HostCaId::from_random([2; 10]), name: "Corp".into(), ..row.clone() };
+    assert!(matches!(tx.insert_host_ca(&duplicate).await, Err(StoreError::Conflict { field: "name", .. })));
     tx.set_host_trust(&host, &Trust::Trusted { keys: vec![key("a")], ca: Some(id.clone()) }).await.unwrap();
-    let refused = tx.delete_host_ca(&id).await.unwrap_err();
-    assert!(refused.to_string().contains("lab1 is trusted through"), "{refused}");
+    let error = tx.delete_host_ca(&id).await.unwrap_err();
+    assert!(error.to_string().contains("lab1 is trusted through"), "{error}");
     tx.commit().await.unwrap();
     assert_eq!(
         (fixture.store.host_cas().await.unwrap(), fixture.store.host_ca(&id).await.unwrap()),
@@ -42,10 +47,10 @@ async fn an_authority_stays_while_a_host_is_trusted_by_it() {
 }
 
 #[tokio::test]
-async fn what_lines_say_is_kept_with_its_host() {
+async fn pasted_keys_are_stored_with_their_host() {
     let fixture = Fixture::new().await;
     let [host] = fixture.hosts(["lab1"]).await;
-    let keys = PastedKeys { keys: vec![key("a")], revoked: vec![key("b")], by: "anna".into() };
+    let keys = PastedKeys { keys: vec![key("a")], revoked: vec![key("b")], pasted_by: "anna".into() };
     let mut tx = fixture.store.begin().await.unwrap();
     assert_eq!(tx.pasted_keys(&host).await.unwrap(), PastedKeys::default());
     tx.set_pasted_keys(&host, &keys).await.unwrap();
@@ -57,7 +62,7 @@ async fn what_lines_say_is_kept_with_its_host() {
 }
 
 #[test]
-fn a_trust_from_before_there_were_authorities_is_a_pinned_key() {
+fn stored_trust_without_a_ca_field_is_a_pinned_key() {
     let old: Trust = serde_json::from_str(r#"{"state":"trusted","keys":[]}"#).unwrap();
     assert_eq!(old, Trust::Trusted { keys: vec![], ca: None });
 }

@@ -4,16 +4,20 @@ use crate::support::{Fixture, cluster, cluster_id, user};
 use quorate_domain::keys::{Key, KeyRule, KeySettings};
 use quorate_store::StoreError;
 
-fn rule(prefix: &[u8]) -> KeyRule {
+fn rule_from_row(prefix: &[u8]) -> KeyRule {
     let cluster = Some(cluster_id("demo"));
     KeyRule { cluster, prefix: Key(prefix.to_vec()), read: true, write: false, delete: true }
 }
 
 #[tokio::test]
-async fn rules_come_back_whole_in_their_order_and_are_replaced_whole() {
+async fn key_rules_keep_their_order_and_are_replaced_as_a_set() {
     let f = Fixture::new().await;
     let anna = user("anna");
-    let rules = [rule(b"/b\0\xff"), KeyRule { cluster: None, write: true, ..rule(b"") }, rule(b"/a/")];
+    let rules = [
+        rule_from_row(b"/b\0\xff"),
+        KeyRule { cluster: None, write: true, ..rule_from_row(b"") },
+        rule_from_row(b"/a/"),
+    ];
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_user(&anna).await.unwrap();
     tx.set_key_rules(&anna.id, &rules).await.unwrap();
@@ -29,12 +33,12 @@ async fn rules_come_back_whole_in_their_order_and_are_replaced_whole() {
 }
 
 #[tokio::test]
-async fn rules_go_with_their_user_and_with_a_cluster_that_is_forgotten() {
+async fn key_rules_are_deleted_with_their_user_or_cluster() {
     let f = Fixture::new().await;
     let anna = user("anna");
-    let all = KeyRule { cluster: None, ..rule(b"/all/") };
-    let other = KeyRule { cluster: Some(cluster_id("other")), ..rule(b"/b/") };
-    let rules = [rule(b"/a/"), all.clone(), rule(b"/c/"), other.clone()];
+    let all = KeyRule { cluster: None, ..rule_from_row(b"/all/") };
+    let other = KeyRule { cluster: Some(cluster_id("other")), ..rule_from_row(b"/b/") };
+    let rules = [rule_from_row(b"/a/"), all.clone(), rule_from_row(b"/c/"), other.clone()];
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_user(&anna).await.unwrap();
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
@@ -42,7 +46,7 @@ async fn rules_go_with_their_user_and_with_a_cluster_that_is_forgotten() {
     tx.commit().await.unwrap();
 
     let mut tx = f.store.begin().await.unwrap();
-    tx.take_back_cluster(&cluster_id("demo")).await.unwrap();
+    tx.unregister_cluster(&cluster_id("demo")).await.unwrap();
     assert_eq!(tx.key_rules(&anna.id).await.unwrap(), rules, "it could come back under this id");
     tx.rollback().await.unwrap();
 
@@ -59,10 +63,10 @@ async fn rules_go_with_their_user_and_with_a_cluster_that_is_forgotten() {
 }
 
 #[tokio::test]
-async fn rules_of_nobody_are_refused_and_leave_the_change_usable() {
+async fn rules_of_an_unknown_user_fail_without_aborting_the_transaction() {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
-    let error = tx.set_key_rules(&user("nobody").id, &[rule(b"/a/")]).await.unwrap_err();
+    let error = tx.set_key_rules(&user("nobody").id, &[rule_from_row(b"/a/")]).await.unwrap_err();
     assert!(matches!(error, StoreError::NotFound { .. }), "{error:?}");
     tx.insert_user(&user("anna")).await.unwrap();
     tx.commit().await.unwrap();
@@ -70,7 +74,7 @@ async fn rules_of_nobody_are_refused_and_leave_the_change_usable() {
 }
 
 #[tokio::test]
-async fn settings_of_a_clusters_keys_are_those_said_last() {
+async fn key_settings_are_replaced_by_the_latest_write() {
     let f = Fixture::new().await;
     let id = cluster_id("demo");
     assert_eq!(f.store.key_settings(&id).await.unwrap(), None);

@@ -2,7 +2,7 @@
 
 use crate::support::{Fixture, operation, operation_id};
 use quorate_domain::{
-    Seen, Timestamp,
+    ClusterVisibility, Timestamp,
     operation::{LogKind, OperationState, Progress},
 };
 use quorate_store::StoreError;
@@ -19,16 +19,16 @@ const KINDS: [LogKind; 12] = [
     LogKind::UndoStarted,
     LogKind::UndoFinished,
     LogKind::UndoFailed,
-    LogKind::HandedOver,
+    LogKind::FinishedManually,
 ];
 
 #[tokio::test]
-async fn from_every_state_on_a_long_way_only_legal_entries_are_written() {
+async fn log_rejects_invalid_entries_in_every_state() {
     use LogKind as K;
     let f = Fixture::new().await;
-    f.accept(&operation("op", "demo", &[])).await;
+    f.insert_operation(&operation("op", "demo", &[])).await;
     let id = operation_id("op");
-    let way = [
+    let sequence = [
         (0, K::Started),
         (0, K::Started),
         (0, K::Succeeded),
@@ -48,7 +48,7 @@ async fn from_every_state_on_a_long_way_only_legal_entries_are_written() {
         (0, K::UndoFinished),
     ];
     let mut expected = Progress::new(2);
-    for (i, (step, kind)) in way.into_iter().enumerate() {
+    for (i, (step, kind)) in sequence.into_iter().enumerate() {
         let mut tx = f.store.begin().await.unwrap();
         for try_step in 0..3 {
             for try_kind in KINDS {
@@ -66,19 +66,19 @@ async fn from_every_state_on_a_long_way_only_legal_entries_are_written() {
         assert_eq!((entry.seq as usize, &progress), (i + 1, &expected));
         let row = f.store.operation(&id).await.unwrap().unwrap();
         assert_eq!(row.state, expected.state);
-        let told = matches!(row.state, OperationState::Stuck | OperationState::Waiting);
-        assert_eq!(row.reason, if told { "why" } else { "" });
+        let has_reason = matches!(row.state, OperationState::Stuck | OperationState::Waiting);
+        assert_eq!(row.reason, if has_reason { "why" } else { "" });
     }
     let log = f.store.log(&id).await.unwrap();
-    assert_eq!(log.len(), way.len(), "refused entries were written");
-    assert_eq!(Progress::replay(2, &log).unwrap().state, OperationState::Unwound);
+    assert_eq!(log.len(), sequence.len(), "refused entries were written");
+    assert_eq!(Progress::replay(2, &log).unwrap().state, OperationState::RolledBack);
 }
 
 #[tokio::test]
-async fn the_row_shows_where_the_operation_is() {
+async fn operation_row_reflects_the_progress_in_the_log() {
     use LogKind as K;
     let f = Fixture::new().await;
-    f.accept(&operation("op", "demo", &[])).await;
+    f.insert_operation(&operation("op", "demo", &[])).await;
     let id = operation_id("op");
     assert_eq!(f.store.operation_summary(&id).await.unwrap().unwrap().current, "first");
     let mut tx = f.store.begin().await.unwrap();
@@ -94,13 +94,16 @@ async fn the_row_shows_where_the_operation_is() {
     let log = f.store.log(&id).await.unwrap();
     assert_eq!(f.store.operation_with_log(&id).await.unwrap().unwrap(), (summary.clone(), log));
     let demo = vec![summary.cluster.clone().unwrap()];
-    assert_eq!(f.store.operation_summaries(5, None, None, &Seen::AllBut(demo.clone())).await.unwrap(), []);
-    assert_eq!(f.store.operation_summaries(5, None, None, &Seen::Only(vec![])).await.unwrap(), []);
     assert_eq!(
-        f.store.operation_summaries(5, None, None, &Seen::Only(demo)).await.unwrap(),
+        f.store.operation_summaries(5, None, None, &ClusterVisibility::AllExcept(demo.clone())).await.unwrap(),
+        []
+    );
+    assert_eq!(f.store.operation_summaries(5, None, None, &ClusterVisibility::Only(vec![])).await.unwrap(), []);
+    assert_eq!(
+        f.store.operation_summaries(5, None, None, &ClusterVisibility::Only(demo)).await.unwrap(),
         std::slice::from_ref(&summary)
     );
-    assert_eq!(f.store.operation_summaries(5, None, None, &Seen::default()).await.unwrap(), [summary]);
+    assert_eq!(f.store.operation_summaries(5, None, None, &ClusterVisibility::default()).await.unwrap(), [summary]);
 
     let mut tx = f.store.begin().await.unwrap();
     tx.append_log(&id, 1, K::Skipped, "anna", Timestamp(500)).await.unwrap();
@@ -114,10 +117,10 @@ async fn the_row_shows_where_the_operation_is() {
 #[tokio::test]
 async fn entries_and_audit_rows_cannot_be_changed_or_deleted() {
     let f = Fixture::new().await;
-    f.accept(&operation("op", "demo", &[])).await;
+    f.insert_operation(&operation("op", "demo", &[])).await;
     let mut tx = f.store.begin().await.unwrap();
     tx.append_log(&operation_id("op"), 0, LogKind::Started, "", Timestamp(1)).await.unwrap();
-    tx.insert_audit(&crate::people::audit("anna", "operation.start")).await.unwrap();
+    tx.insert_audit(&crate::users::audit("anna", "operation.start")).await.unwrap();
     tx.commit().await.unwrap();
     let mut raw = f.raw().await;
     for sql in [
@@ -135,7 +138,7 @@ async fn entries_and_audit_rows_cannot_be_changed_or_deleted() {
 async fn pages_of_operations_do_not_overlap() {
     let f = Fixture::new().await;
     for i in 0..5 {
-        f.accept(&operation(&format!("op{i}"), &format!("demo{i}"), &[])).await;
+        f.insert_operation(&operation(&format!("op{i}"), &format!("demo{i}"), &[])).await;
     }
     let first = f.store.operations(3, None, None).await.unwrap();
     let rest = f.store.operations(3, Some(first[2].seq), None).await.unwrap();

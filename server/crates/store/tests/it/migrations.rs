@@ -1,11 +1,11 @@
 //! Databases of other releases.
 
-use crate::support::{of_release, open, raw};
+use crate::support::{database_at_schema, open, raw};
 use quorate_domain::{
-    Role, Seen, Timestamp, host::Contact, host_history::HistoryMark, operation::OperationState, snapshots::Drill,
-    users::UserKind, wide::Wide,
+    ClusterVisibility, Role, Timestamp, host::Contact, host_history::HistoryCursor, json_u64::JsonU64,
+    operation::OperationState, snapshots::Drill, users::UserKind,
 };
-use quorate_store::{CopyStamp, DATABASE_FILE, KEY_FILE, MasterKey, Store, StoreError};
+use quorate_store::{BackupStamp, DATABASE_FILE, KEY_FILE, MasterKey, Store, StoreError};
 use sqlx::Connection;
 
 /// Rows as the first release wrote them; literal, so that a change of today's code cannot change them.
@@ -29,8 +29,8 @@ const FIRST_RELEASE: &str = r#"
 "#;
 
 #[tokio::test]
-async fn a_database_of_the_first_release_opens_and_reads() {
-    let (dir, key, mut conn) = of_release(1).await;
+async fn migrates_a_database_of_the_first_release() {
+    let (dir, key, mut conn) = database_at_schema(1).await;
     sqlx::raw_sql(FIRST_RELEASE).execute(&mut conn).await.unwrap();
     conn.close().await.unwrap();
 
@@ -47,7 +47,7 @@ async fn a_database_of_the_first_release_opens_and_reads() {
     let cluster = &store.clusters().await.unwrap()[0];
     assert_eq!((cluster.members.len(), cluster.quota.0), (1, 2_147_483_648));
     let member = &cluster.members[0];
-    assert!(member.layout.is_guides() && member.host.as_ref() == Some(&host.id), "what an install left");
+    assert!(member.layout.is_default() && member.host.as_ref() == Some(&host.id), "what an install left");
     assert!(!cluster.adopted && cluster.access.is_none());
     assert_eq!(store.cluster_events(&cluster.id, None, 10).await.unwrap().len(), 1);
     assert_eq!(store.audit_page(None, 10).await.unwrap().len(), 1);
@@ -66,8 +66,8 @@ const BEFORE_KEYS: &str = r#"
 "#;
 
 #[tokio::test]
-async fn a_database_from_before_the_key_browser_opens_without_loss() {
-    let (dir, key, mut conn) = of_release(3).await;
+async fn migrates_a_database_from_before_the_key_browser() {
+    let (dir, key, mut conn) = database_at_schema(3).await;
     sqlx::raw_sql(BEFORE_KEYS).execute(&mut conn).await.unwrap();
     conn.close().await.unwrap();
 
@@ -83,7 +83,7 @@ async fn a_database_from_before_the_key_browser_opens_without_loss() {
 }
 
 /// Rows as the release before copies of the database wrote them, where its tables are new since the first one.
-const BEFORE_COPIES: &str = r#"
+const BEFORE_CONSOLE_BACKUPS: &str = r#"
     INSERT INTO vaults VALUES ('v-aaaa', 'disk', '{"kind":"local","directory":"/srv/vault"}', NULL, NULL, NULL, NULL, 5, '');
     INSERT INTO clusters VALUES ('c-aaaa', 'demo', 'http', 'ssh', '3.5.16', 'token', '2147483648', 1000, 0, NULL);
     INSERT INTO snapshots VALUES ('sn-aaaa', 'v-aaaa', 'c-aaaa', 'demo', 'x.db', 'good', 7, 'anna', '{"from":"asked"}', 'm0', '1',
@@ -93,17 +93,17 @@ const BEFORE_COPIES: &str = r#"
 "#;
 
 #[tokio::test]
-async fn a_database_from_before_copies_of_it_opens_without_loss() {
-    let (dir, key, mut conn) = of_release(6).await;
-    sqlx::raw_sql(BEFORE_COPIES).execute(&mut conn).await.unwrap();
+async fn backs_up_and_migrates_a_database_from_before_console_backups() {
+    let (dir, key, mut conn) = database_at_schema(6).await;
+    sqlx::raw_sql(BEFORE_CONSOLE_BACKUPS).execute(&mut conn).await.unwrap();
     conn.close().await.unwrap();
 
     // Whoever upgrades copies it first, perhaps with the new release beside the old one that still runs.
-    let as_it_is =
-        Store::open_as_it_is(dir.path(), MasterKey::read(&dir.path().join(KEY_FILE)).unwrap()).await.unwrap();
-    let copy = as_it_is.copy(&CopyStamp { at: Timestamp(9), release: "0.1.0".into() }).await.unwrap();
-    assert_eq!(copy.schema, 6);
-    as_it_is.close().await;
+    let unmigrated =
+        Store::open_without_migrating(dir.path(), MasterKey::read(&dir.path().join(KEY_FILE)).unwrap()).await.unwrap();
+    let backup = unmigrated.create_backup(&BackupStamp { at: Timestamp(9), release: "0.1.0".into() }).await.unwrap();
+    assert_eq!(backup.schema, 6);
+    unmigrated.close().await;
     let mut conn = raw(&dir.path().join(DATABASE_FILE)).await;
     let schema: i64 =
         sqlx::query_scalar("SELECT MAX(version) FROM _sqlx_migrations").fetch_one(&mut conn).await.unwrap();
@@ -113,9 +113,9 @@ async fn a_database_from_before_copies_of_it_opens_without_loss() {
     let store = Store::open(dir.path(), key).await.unwrap();
     let vault = &store.vaults().await.unwrap()[0].vault;
     assert_eq!((vault.name.as_str(), vault.snapshots, vault.used.0), ("disk", 1, 20));
-    assert_eq!(store.schedules().await.unwrap()[0].given.cron, "0 3 * * *");
+    assert_eq!(store.schedules().await.unwrap()[0].settings.cron, "0 3 * * *");
     assert_eq!((store.console_backups(9).await.unwrap(), store.console_schedule().await.unwrap()), (vec![], None));
-    assert_eq!(store.copy_stamp().await.unwrap(), None, "it is no copy");
+    assert_eq!(store.backup_stamp().await.unwrap(), None, "it is no copy");
 }
 
 /// Rows as the release before the chain of audit rows wrote them.
@@ -130,8 +130,8 @@ const BEFORE_CHAIN: &str = r#"
 "#;
 
 #[tokio::test]
-async fn a_database_of_the_release_before_opens_without_loss_and_its_trail_is_chained() {
-    let (dir, key, mut conn) = of_release(6).await;
+async fn migration_keeps_all_data_and_chains_the_audit_log() {
+    let (dir, key, mut conn) = database_at_schema(6).await;
     sqlx::raw_sql(BEFORE_CHAIN).execute(&mut conn).await.unwrap();
     conn.close().await.unwrap();
 
@@ -140,27 +140,27 @@ async fn a_database_of_the_release_before_opens_without_loss_and_its_trail_is_ch
     assert_eq!(store.tokens().await.unwrap()[0].name, "ci");
     assert_eq!(store.clusters().await.unwrap()[0].name, "demo");
     assert_eq!(store.setting::<Vec<u32>>("something").await.unwrap(), Some(vec![1, 2]));
-    store.chain_older_audit(Timestamp(3000)).await.unwrap();
-    let trail = store.audit_page(None, 10).await.unwrap();
+    store.backfill_audit_hashes(Timestamp(3000)).await.unwrap();
+    let audit_log = store.audit_page(None, 10).await.unwrap();
     assert_eq!(
-        trail.iter().map(|row| row.action.as_str()).collect::<Vec<_>>(),
+        audit_log.iter().map(|row| row.action.as_str()).collect::<Vec<_>>(),
         ["audit.chain", "host.trust", "cluster.adopt"]
     );
-    assert_eq!(trail[1].detail, "The role viewer does not allow this");
-    assert!(store.verify_audit(None).await.unwrap().is_whole());
+    assert_eq!(audit_log[1].detail, "The role viewer does not allow this");
+    assert!(store.verify_audit(None).await.unwrap().is_intact());
 }
 
 /// Rows as the release before roles in single clusters wrote them.
-const BEFORE_TEAMS: &str = r#"
+const BEFORE_CLUSTER_ROLES: &str = r#"
     INSERT INTO users VALUES ('u-aaaa', 'anna', 'admin', 'active', '$argon2id$', 3, 1000, 2000);
     INSERT INTO sessions VALUES ('00112233445566778899aabbccddeeff', 'u-aaaa', x'7b7d', 1500, 9000);
     INSERT INTO tokens VALUES ('t-aaaa', 'ci', 'u-aaaa', 'operator', 1, 0, 'hash', 1000, NULL, NULL);
 "#;
 
 #[tokio::test]
-async fn a_database_from_before_roles_in_clusters_opens_and_nobody_is_narrowed_or_logged_out() {
-    let (dir, key, mut conn) = of_release(6).await;
-    sqlx::raw_sql(BEFORE_TEAMS).execute(&mut conn).await.unwrap();
+async fn cluster_roles_migration_keeps_permissions_and_sessions() {
+    let (dir, key, mut conn) = database_at_schema(6).await;
+    sqlx::raw_sql(BEFORE_CLUSTER_ROLES).execute(&mut conn).await.unwrap();
     conn.close().await.unwrap();
 
     let store = Store::open(dir.path(), key).await.unwrap();
@@ -173,7 +173,7 @@ async fn a_database_from_before_roles_in_clusters_opens_and_nobody_is_narrowed_o
 }
 
 /// Rows as the release wrote them that knew a session by its id alone, and of a token only the name of who made it.
-const BEFORE_PERSONS: &str = r#"
+const BEFORE_TOKEN_USERS: &str = r#"
     INSERT INTO users (id, name, role, state, auth_epoch, created_at, kind) VALUES
         ('u-aaaa', 'anna', 'admin', 'active', 1, 1, 'person'), ('u-bbbb', 'bot', 'admin', 'active', 1, 1, 'service');
     INSERT INTO sessions (id_hash, user, data, created_at, expires_at) VALUES
@@ -185,20 +185,25 @@ const BEFORE_PERSONS: &str = r#"
 "#;
 
 #[tokio::test]
-async fn a_database_from_before_persons_keeps_its_sessions_and_says_who_is_behind_which_token() {
-    let (dir, key, mut conn) = of_release(17).await;
-    sqlx::raw_sql(BEFORE_PERSONS).execute(&mut conn).await.unwrap();
+async fn migration_keeps_sessions_and_sets_the_user_behind_each_token() {
+    let (dir, key, mut conn) = database_at_schema(17).await;
+    sqlx::raw_sql(BEFORE_TOKEN_USERS).execute(&mut conn).await.unwrap();
     conn.close().await.unwrap();
 
     let store = Store::open(dir.path(), key).await.unwrap();
     let sessions = store.sessions(None, Timestamp(2)).await.unwrap();
     assert_eq!(sessions.len(), 1);
-    let kept = store.listed_session(&sessions[0].id, Timestamp(2)).await.unwrap().unwrap();
-    let kept: serde_json::Value = serde_json::from_slice(&kept).unwrap();
-    assert_eq!(kept["login"], serde_json::json!({"user": "u-aaaa", "listed": sessions[0].id}));
+    let session_data = store.session_data_by_public_id(&sessions[0].id, Timestamp(2)).await.unwrap().unwrap();
+    let session_data: serde_json::Value = serde_json::from_slice(&session_data).unwrap();
+    assert_eq!(session_data["login"], serde_json::json!({"user": "u-aaaa", "listed": sessions[0].id}));
     let tokens = store.tokens().await.unwrap();
-    let persons: Vec<_> = tokens.iter().map(|token| token.person.as_ref().map(|id| id.as_str())).collect();
-    assert_eq!(persons, [Some("u-aaaa"), Some("u-aaaa"), Some("u-aaaa"), None], "nobody knows who sat at the machine");
+    let responsible_users: Vec<_> =
+        tokens.iter().map(|token| token.responsible_user.as_ref().map(|id| id.as_str())).collect();
+    assert_eq!(
+        responsible_users,
+        [Some("u-aaaa"), Some("u-aaaa"), Some("u-aaaa"), None],
+        "nobody knows who sat at the machine"
+    );
 }
 
 /// Rows as the release before the two-person rule wrote them.
@@ -212,19 +217,22 @@ const BEFORE_APPROVALS: &str = r#"
 "#;
 
 #[tokio::test]
-async fn a_database_from_before_the_two_person_rule_opens_and_no_cluster_has_it() {
-    let (dir, key, mut conn) = of_release(12).await;
+async fn migration_leaves_the_two_person_rule_disabled() {
+    let (dir, key, mut conn) = database_at_schema(12).await;
     sqlx::raw_sql(BEFORE_APPROVALS).execute(&mut conn).await.unwrap();
     conn.close().await.unwrap();
 
     let store = Store::open(dir.path(), key).await.unwrap();
     let cluster = &store.clusters().await.unwrap()[0];
     let notes = store.notes_of(&cluster.id).await.unwrap();
-    assert_eq!((notes.labels, notes.two_persons, notes.requests), (vec!["env=prod".to_owned()], false, 0));
-    let operation = &store.operation_summaries(9, None, None, &Seen::default()).await.unwrap()[0];
+    assert_eq!((notes.labels, notes.two_person_rule, notes.requests), (vec!["env=prod".to_owned()], false, 0));
+    let operation = &store.operation_summaries(9, None, None, &ClusterVisibility::default()).await.unwrap()[0];
     assert_eq!((operation.actor.as_str(), operation.approved_by.as_str()), ("anna", ""), "nobody was asked");
     assert_eq!(
-        (store.approvals(None, &Seen::default(), 9).await.unwrap(), store.clusters_with_two_persons().await.unwrap()),
+        (
+            store.approvals(None, &ClusterVisibility::default(), 9).await.unwrap(),
+            store.clusters_with_two_person_rule().await.unwrap()
+        ),
         (vec![], vec![])
     );
 }
@@ -241,33 +249,34 @@ const BEFORE_DRILL_HOSTS: &str = r#"
 "#;
 
 #[tokio::test]
-async fn a_database_from_before_drills_on_hosts_opens_and_its_drills_were_made_by_the_console() {
-    let (dir, key, mut conn) = of_release(12).await;
+async fn migration_treats_old_drills_as_local() {
+    let (dir, key, mut conn) = database_at_schema(12).await;
     sqlx::raw_sql(BEFORE_DRILL_HOSTS).execute(&mut conn).await.unwrap();
     conn.close().await.unwrap();
 
     let store = Store::open(dir.path(), key).await.unwrap();
-    let drills = store.drills(None, &Seen::default(), 9).await.unwrap();
-    let here = |drill: &Drill| drill.host.is_none() && drill.host_name.is_empty() && !drill.left && !drill.cancelled;
-    assert!(drills.len() == 2 && drills.iter().all(here), "{drills:?}");
-    assert_eq!(drills[1].recovered_millis, Some(Wide(900)));
+    let drills = store.drills(None, &ClusterVisibility::default(), 9).await.unwrap();
+    let is_local =
+        |drill: &Drill| drill.host.is_none() && drill.host_name.is_empty() && !drill.needs_cleanup && !drill.cancelled;
+    assert!(drills.len() == 2 && drills.iter().all(is_local), "{drills:?}");
+    assert_eq!(drills[1].recovered_millis, Some(JsonU64(900)));
     assert_eq!(store.drills_running().await.unwrap().len(), 1);
-    assert_eq!(store.drills_left().await.unwrap(), []);
-    let given = &store.schedules().await.unwrap()[0].given;
-    assert_eq!((given.drill_cron.as_str(), &given.drill_host), ("0 4 * * 0", &None));
+    assert_eq!(store.drills_with_leftovers().await.unwrap(), []);
+    let settings = &store.schedules().await.unwrap()[0].settings;
+    assert_eq!((settings.drill_cron.as_str(), &settings.drill_host), ("0 4 * * 0", &None));
 }
 
 /// Rows as the release before tokens with an end wrote them.
-const BEFORE_ENDS: &str = r#"
+const BEFORE_TOKEN_EXPIRY: &str = r#"
     INSERT INTO users VALUES ('u-aaaa', 'anna', 'admin', 'active', '$argon2id$', 3, 1000, 2000);
     INSERT INTO tokens VALUES ('t-aaaa', 'ci', 'u-aaaa', 'operator', 1, 0, 'hash', 1000, 1500, NULL),
         ('t-bbbb', 'old', 'u-aaaa', 'admin', 0, 1, 'other', 2000, NULL, 2500);
 "#;
 
 #[tokio::test]
-async fn tokens_from_before_they_had_an_end_stay_good_everywhere_and_for_ever() {
-    let (dir, key, mut conn) = of_release(12).await;
-    sqlx::raw_sql(BEFORE_ENDS).execute(&mut conn).await.unwrap();
+async fn migrated_tokens_have_no_expiry_or_cluster_limit() {
+    let (dir, key, mut conn) = database_at_schema(12).await;
+    sqlx::raw_sql(BEFORE_TOKEN_EXPIRY).execute(&mut conn).await.unwrap();
     conn.close().await.unwrap();
 
     let store = Store::open(dir.path(), key).await.unwrap();
@@ -276,13 +285,13 @@ async fn tokens_from_before_they_had_an_end_stay_good_everywhere_and_for_ever() 
     let [ci, old] = &store.tokens().await.unwrap()[..] else { panic!("two tokens") };
     assert_eq!((ci.clusters.len(), ci.expires_at, ci.revoked_at, ci.last_used), (0, None, None, Some(Timestamp(1500))));
     assert_eq!((ci.role, ci.destructive, ci.cli, ci.last_source.as_str()), (Role::Operator, true, false, ""));
-    assert_eq!((ci.made_by.as_str(), old.made_by.as_str()), ("anna", "cli"));
+    assert_eq!((ci.created_by.as_str(), old.created_by.as_str()), ("anna", "cli"));
     assert_eq!(old.revoked_at, Some(Timestamp(2500)));
     assert!(store.token_by_hash("hash").await.unwrap().is_some());
 }
 
 /// Rows as the release before labels of hosts wrote them.
-const BEFORE_HOST_NOTES: &str = r#"
+const BEFORE_HOST_LABELS: &str = r#"
     INSERT INTO hosts (id, name, address, port, login, elevation, trust, contact, created_at)
         VALUES ('h-aaaa', 'lab1', '10.77.0.11', 22, 'root', 'root', '{"state":"waiting","offered":[]}', '{"state":"never"}', 1000);
     INSERT INTO operations (id, kind, kind_version, class, title, cluster, cluster_name, actor, plan_json, view_json,
@@ -293,20 +302,20 @@ const BEFORE_HOST_NOTES: &str = r#"
 "#;
 
 #[tokio::test]
-async fn a_database_from_before_labels_of_hosts_opens_and_its_operations_are_their_history() {
-    let (dir, key, mut conn) = of_release(17).await;
-    sqlx::raw_sql(BEFORE_HOST_NOTES).execute(&mut conn).await.unwrap();
+async fn migrated_hosts_have_no_labels_and_show_past_operations() {
+    let (dir, key, mut conn) = database_at_schema(17).await;
+    sqlx::raw_sql(BEFORE_HOST_LABELS).execute(&mut conn).await.unwrap();
     conn.close().await.unwrap();
 
     let store = Store::open(dir.path(), key).await.unwrap();
     let host = &store.hosts().await.unwrap()[0];
     assert_eq!(host.labels, Vec::<String>::new());
-    let history = store.host_history(&host.id, HistoryMark::END, 9, &Seen::default()).await.unwrap();
+    let history = store.host_history(&host.id, HistoryCursor::END, 9, &ClusterVisibility::default()).await.unwrap();
     assert_eq!(history.iter().map(|event| event.text.as_str()).collect::<Vec<_>>(), ["Install demo"]);
 }
 
 /// Rows as the release wrote them that did not know any more whose a snapshot was once its cluster was forgotten.
-const BEFORE_WHOSE: &str = r#"
+const BEFORE_SNAPSHOT_OWNERS: &str = r#"
     INSERT INTO vaults VALUES ('v-aaaa', 'disk', '{"kind":"local","directory":"/srv/vault"}', NULL, NULL, NULL, NULL, 5, '');
     INSERT INTO operations (id, kind, kind_version, class, title, cluster, cluster_name, actor, plan_json, view_json,
         step_count, state, started_at, updated_at) VALUES
@@ -322,24 +331,24 @@ const BEFORE_WHOSE: &str = r#"
 "#;
 
 #[tokio::test]
-async fn snapshots_of_a_cluster_that_was_forgotten_before_are_its_own_again() {
-    let (dir, key, mut conn) = of_release(23).await;
-    sqlx::raw_sql(BEFORE_WHOSE).execute(&mut conn).await.unwrap();
+async fn migration_recovers_the_cluster_of_orphaned_snapshots() {
+    let (dir, key, mut conn) = database_at_schema(23).await;
+    sqlx::raw_sql(BEFORE_SNAPSHOT_OWNERS).execute(&mut conn).await.unwrap();
     conn.close().await.unwrap();
 
     let store = Store::open(dir.path(), key).await.unwrap();
-    let whose = async |id: &str| {
+    let owner_of = async |id: &str| {
         let row = store.snapshot(&id.parse().unwrap()).await.unwrap().unwrap();
-        row.whose().map(ToString::to_string)
+        row.owning_cluster().map(ToString::to_string)
     };
-    assert_eq!(whose("sn-aaaa").await.as_deref(), Some("c-aaaa"), "not the one that had the name later");
-    assert_eq!(whose("sn-bbbb").await, None, "it may never have been of any");
-    let drill = &store.drills(None, &Seen::default(), 9).await.unwrap()[0];
+    assert_eq!(owner_of("sn-aaaa").await.as_deref(), Some("c-aaaa"), "not the one that had the name later");
+    assert_eq!(owner_of("sn-bbbb").await, None, "it may never have been of any");
+    let drill = &store.drills(None, &ClusterVisibility::default(), 9).await.unwrap()[0];
     assert_eq!(drill.cluster.as_ref().map(|id| id.as_str()), Some("c-aaaa"));
 }
 
 #[tokio::test]
-async fn a_database_of_a_later_release_is_left_alone() {
+async fn rejects_a_newer_database_without_changing_it() {
     let dir = tempfile::tempdir().unwrap();
     open(dir.path()).await.close().await;
     let mut conn = raw(&dir.path().join(DATABASE_FILE)).await;
@@ -360,7 +369,7 @@ async fn a_database_of_a_later_release_is_left_alone() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_no_database_is_named() {
+async fn invalid_database_file_is_reported_as_corrupt() {
     let dir = tempfile::tempdir().unwrap();
     let key = MasterKey::load_or_create(dir.path(), None).unwrap();
     std::fs::write(dir.path().join(DATABASE_FILE), "not a database, but long enough to be taken for one\n".repeat(200))

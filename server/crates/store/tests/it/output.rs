@@ -2,39 +2,41 @@
 
 use crate::support::{Fixture, operation, operation_id};
 use quorate_domain::Timestamp;
-use quorate_store::{LINE_MAX, NewOutput, STEP_OUTPUT_MAX, StoreError};
+use quorate_store::{MAX_LINE_BYTES, MAX_STEP_OUTPUT_BYTES, NewOutput, StoreError};
 
 fn line(step: u32, text: impl Into<String>) -> NewOutput {
     NewOutput { step, host: "lab1".into(), text: text.into(), progress: None, at: Timestamp(9) }
 }
 
 #[tokio::test]
-async fn a_step_keeps_one_mebibyte_and_says_so_once() {
+async fn step_output_is_truncated_at_one_mebibyte_with_one_notice() {
     let f = Fixture::new().await;
-    f.accept(&operation("op", "demo", &[])).await;
+    f.insert_operation(&operation("op", "demo", &[])).await;
     let id = operation_id("op");
-    let many: Vec<NewOutput> = (0..100).map(|_| line(0, "x".repeat(3 * LINE_MAX))).collect();
-    let mut kept = Vec::new();
+    let batch: Vec<NewOutput> = (0..100).map(|_| line(0, "x".repeat(3 * MAX_LINE_BYTES))).collect();
+    let mut stored = Vec::new();
     for _ in 0..4 {
-        kept.extend(f.store.append_output(&id, &many).await.unwrap());
+        stored.extend(f.store.append_output(&id, &batch).await.unwrap());
     }
-    assert!(kept.iter().all(|line| line.text.len() <= LINE_MAX));
-    let bytes: usize = kept.iter().map(|line| line.text.len()).sum();
-    assert!(bytes <= STEP_OUTPUT_MAX + 200 && bytes > STEP_OUTPUT_MAX - LINE_MAX, "{bytes}");
-    assert_eq!(kept.iter().filter(|line| line.text.contains("output truncated")).count(), 1);
+    assert!(stored.iter().all(|line| line.text.len() <= MAX_LINE_BYTES));
+    let bytes: usize = stored.iter().map(|line| line.text.len()).sum();
+    assert!(bytes <= MAX_STEP_OUTPUT_BYTES + 200 && bytes > MAX_STEP_OUTPUT_BYTES - MAX_LINE_BYTES, "{bytes}");
+    assert_eq!(stored.iter().filter(|line| line.text.contains("output truncated")).count(), 1);
     assert_eq!(f.store.append_output(&id, &[line(1, "free")]).await.unwrap()[0].text, "free");
 
     let mut read = Vec::new();
     loop {
-        let piece =
-            f.store.output(&id, read.last().map_or(0, |l: &quorate_domain::operation::OutputLine| l.seq), 50).await;
-        let piece = piece.unwrap();
-        if piece.is_empty() {
+        let page = f
+            .store
+            .output(&id, read.last().map_or(0, |last: &quorate_domain::operation::OutputLine| last.seq), 50)
+            .await;
+        let page = page.unwrap();
+        if page.is_empty() {
             break;
         }
-        read.extend(piece);
+        read.extend(page);
     }
-    assert_eq!(read.len(), kept.len() + 1);
+    assert_eq!(read.len(), stored.len() + 1);
     assert!(read.windows(2).all(|pair| pair[1].seq == pair[0].seq + 1));
 }
 

@@ -3,25 +3,25 @@
 use crate::support::{Fixture, cluster, cluster_id, open, ssh_key, user};
 use quorate_domain::{
     KeyFileId, SecretId, Timestamp,
+    json_u64::JsonU64,
     keys::{Key, KeyFile},
-    wide::Wide,
 };
 use quorate_store::{KEY_FILE, rotate_master_key};
 use secrecy::{ExposeSecret, SecretString};
 
 #[tokio::test]
-async fn every_sealed_value_of_every_table_changes_keys() {
+async fn rotation_reencrypts_every_value_in_every_table() {
     let f = Fixture::new().await;
     let (secret, file) = (SecretId::from_random([1; 10]), KeyFileId::from_random([2; 10]));
-    let kept = KeyFile {
+    let key_file = KeyFile {
         id: file.clone(),
         cluster: cluster_id("demo"),
         name: "keys".into(),
-        bytes: Wide(0),
-        keys: Wide(0),
+        bytes: JsonU64(0),
+        keys: JsonU64(0),
         at: Timestamp(1),
         actor: "anna".into(),
-        why: "uploaded".into(),
+        origin: "uploaded".into(),
         until: Timestamp(i64::MAX),
         parsed: None,
     };
@@ -31,12 +31,12 @@ async fn every_sealed_value_of_every_table_changes_keys() {
     tx.put_secret(&secret, "test", &SecretString::from("a secret"), Timestamp(1)).await.unwrap();
     tx.insert_user(&anna).await.unwrap();
     assert!(tx.propose_second_factor(&anna.id, &SecretString::from("JBSWY3DPEHPK3PXP")).await.unwrap());
-    tx.set_sealed_setting("name", &SecretString::from("a setting")).await.unwrap();
-    tx.begin_key_file(&kept).await.unwrap();
+    tx.set_encrypted_setting("name", &SecretString::from("a setting")).await.unwrap();
+    tx.start_key_file(&key_file).await.unwrap();
     for part in 0..40 {
         tx.insert_key_file_part(&file, part, &SecretString::from(format!("part {part}"))).await.unwrap();
     }
-    tx.end_key_file(&file, 40, (1, 1), &Key::raw("/"), Timestamp(i64::MAX)).await.unwrap();
+    tx.finish_key_file(&file, 40, (1, 1), &Key::raw("/"), Timestamp(i64::MAX)).await.unwrap();
     let key = ssh_key("build");
     tx.insert_ssh_key(&key, Some((SecretId::from_random([3; 10]), &SecretString::from("a private key"))))
         .await
@@ -47,7 +47,7 @@ async fn every_sealed_value_of_every_table_changes_keys() {
     let before = std::fs::read_to_string(f.dir.path().join(KEY_FILE)).unwrap();
     let rotated = rotate_master_key(f.dir.path(), None, "cli", Timestamp(2)).await.unwrap();
     assert_eq!(rotated.values, 44);
-    assert_ne!(std::fs::read_to_string(&rotated.key).unwrap(), before);
+    assert_ne!(std::fs::read_to_string(&rotated.key_path).unwrap(), before);
 
     let mut raw = f.raw().await;
     let tables: Vec<String> = sqlx::query_scalar(
@@ -67,7 +67,7 @@ async fn every_sealed_value_of_every_table_changes_keys() {
     let store = open(f.dir.path()).await;
     assert_eq!(store.secret(&secret, "test").await.unwrap().unwrap().expose_secret(), "a secret");
     assert_eq!(store.private_ssh_key(&key.id).await.unwrap().unwrap().expose_secret(), "a private key");
-    assert_eq!(store.sealed_setting("name").await.unwrap().unwrap().expose_secret(), "a setting");
+    assert_eq!(store.encrypted_setting("name").await.unwrap().unwrap().expose_secret(), "a setting");
     assert_eq!(store.second_factor(&anna.id).await.unwrap().unwrap().key.expose_secret(), "JBSWY3DPEHPK3PXP");
     assert_eq!(store.key_file_part(&file, 39).await.unwrap().expose_secret(), "part 39");
 }

@@ -2,12 +2,12 @@
 
 use quorate_domain::{
     ClusterId, HostId, OperationId, Role, SessionId, SshKeyId, Timestamp, UserId,
-    cluster::{ClusterMemberRecord, ClusterRecord, Reach},
+    cluster::{ClusterMemberRecord, ClusterRecord, ConnectionMode},
     host::{Elevation, HostSummary, Trust},
+    json_u64::JsonU64,
     plan::OperationClass,
-    ssh_key::PublicHalf,
+    ssh_key::SshPublicKey,
     users::{UserKind, UserState},
-    wide::Wide,
 };
 use quorate_store::{
     DATABASE_FILE, MIGRATOR, MasterKey, NewOperation, SessionRow, SshKeyKind, SshKeyRow, Store, UserRow,
@@ -42,7 +42,7 @@ impl Fixture {
         names.map(host_id)
     }
 
-    pub async fn accept(&self, new: &NewOperation) {
+    pub async fn insert_operation(&self, new: &NewOperation) {
         let mut tx = self.store.begin().await.unwrap();
         tx.insert_operation(new).await.unwrap();
         tx.commit().await.unwrap();
@@ -50,7 +50,7 @@ impl Fixture {
 }
 
 /// A database as a release left it whose newest migration was `schema`, with its key and a raw way into it.
-pub async fn of_release(schema: i64) -> (TempDir, MasterKey, SqliteConnection) {
+pub async fn database_at_schema(schema: i64) -> (TempDir, MasterKey, SqliteConnection) {
     let dir = tempfile::tempdir().unwrap();
     let key = MasterKey::load_or_create(dir.path(), None).unwrap();
     let path = dir.path().join(DATABASE_FILE);
@@ -69,31 +69,31 @@ pub async fn raw(path: &Path) -> SqliteConnection {
     SqliteConnection::connect_with(&SqliteConnectOptions::new().filename(path)).await.unwrap()
 }
 
-fn bytes(name: &str) -> [u8; 10] {
+fn id_bytes(name: &str) -> [u8; 10] {
     let mut bytes = [0; 10];
-    for (place, byte) in bytes.iter_mut().zip(name.bytes().rev()) {
-        *place = byte;
+    for (slot, byte) in bytes.iter_mut().zip(name.bytes().rev()) {
+        *slot = byte;
     }
     bytes
 }
 
 pub fn host_id(name: &str) -> HostId {
-    HostId::from_random(bytes(name))
+    HostId::from_random(id_bytes(name))
 }
 
 pub fn operation_id(name: &str) -> OperationId {
-    OperationId::from_random(bytes(name))
+    OperationId::from_random(id_bytes(name))
 }
 
 pub fn cluster_id(name: &str) -> ClusterId {
-    ClusterId::from_random(bytes(name))
+    ClusterId::from_random(id_bytes(name))
 }
 
 /// A session of nobody.
 pub fn session(id: &str) -> SessionRow {
     SessionRow {
         id: id.into(),
-        listed: SessionId::from_random(bytes(id)),
+        public_id: SessionId::from_random(id_bytes(id)),
         user: None,
         data: vec![0, 255, 7],
         created_at: Timestamp(1),
@@ -118,11 +118,11 @@ pub fn host(name: &str) -> HostSummary {
 }
 
 pub fn ssh_key(name: &str) -> SshKeyRow {
-    let half = PublicHalf { line: format!("ssh-ed25519 AAAA {name}"), fingerprint: "SHA256:x".into() };
+    let public_key = SshPublicKey { line: format!("ssh-ed25519 AAAA {name}"), fingerprint: "SHA256:x".into() };
     SshKeyRow {
-        id: SshKeyId::from_random(bytes(name)),
+        id: SshKeyId::from_random(id_bytes(name)),
         name: name.into(),
-        kind: SshKeyKind::Imported(half),
+        kind: SshKeyKind::Imported(public_key),
         created_at: Timestamp(1),
         own_until: None,
     }
@@ -140,9 +140,9 @@ pub fn cluster(name: &str, hosts: &[HostId]) -> ClusterRecord {
     ClusterRecord {
         id: cluster_id(name),
         name: name.into(),
-        reach: Reach::Ssh,
+        reach: ConnectionMode::Ssh,
         token: "token-1".into(),
-        quota: Wide(u64::MAX),
+        quota: JsonU64(u64::MAX),
         members: hosts.iter().enumerate().map(member).collect(),
         created_at: Timestamp(7),
         ..quorate_domain::fixtures::cluster_record()
@@ -170,7 +170,7 @@ pub fn operation(name: &str, cluster_name: &str, hosts: &[HostId]) -> NewOperati
 
 pub fn user(name: &str) -> UserRow {
     UserRow {
-        id: UserId::from_random(bytes(name)),
+        id: UserId::from_random(id_bytes(name)),
         name: name.into(),
         role: Role::Operator,
         kind: UserKind::Person,

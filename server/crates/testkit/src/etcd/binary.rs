@@ -8,7 +8,7 @@ use std::{
 };
 
 /// Where the lab keeps its state unless told otherwise.
-const LAB: &str = "/var/lib/quorate-lab";
+const DEFAULT_LAB_DIR: &str = "/var/lib/quorate-lab";
 
 /// The path of the etcd binary of `version` (`3.5.16`): from `QUORATE_ETCD_BIN_DIR` (which holds `etcd`, or
 /// `<version>/etcd`), or unpacked once from the lab's mirror (`QUORATE_LAB_DIR`) into the target directory.
@@ -17,15 +17,15 @@ const LAB: &str = "/var/lib/quorate-lab";
 /// When neither has it.
 pub fn etcd_binary(version: &str) -> PathBuf {
     if let Some(dir) = env::var_os("QUORATE_ETCD_BIN_DIR").map(PathBuf::from) {
-        let own = dir.join(version).join("etcd");
-        let found = if own.exists() { own } else { dir.join("etcd") };
-        assert!(found.exists(), "QUORATE_ETCD_BIN_DIR has no etcd: {}", dir.display());
-        return found;
+        let versioned = dir.join(version).join("etcd");
+        let path = if versioned.exists() { versioned } else { dir.join("etcd") };
+        assert!(path.exists(), "QUORATE_ETCD_BIN_DIR has no etcd: {}", dir.display());
+        return path;
     }
-    let home = target_dir().join("etcd").join(version);
-    let binary = home.join("etcd");
+    let install_dir = target_dir().join("etcd").join(version);
+    let binary = install_dir.join("etcd");
     if !binary.exists() {
-        unpack(version, &home);
+        unpack(version, &install_dir);
     }
     binary
 }
@@ -34,16 +34,16 @@ pub fn etcd_binary(version: &str) -> PathBuf {
 ///
 /// # Panics
 /// As [`etcd_binary`], and when the directory cannot be written.
-pub fn programs_for_console(data_dir: &Path, version: &str) {
-    let programs = data_dir.join("etcd");
-    fs::create_dir_all(&programs).expect("create the directory of programs");
+pub fn link_etcd_binaries(data_dir: &Path, version: &str) {
+    let cache_dir = data_dir.join("etcd");
+    fs::create_dir_all(&cache_dir).expect("create the directory of programs");
     let binary = etcd_binary(version);
     let directory = binary.parent().expect("a directory with the binary");
-    std::os::unix::fs::symlink(directory, programs.join(format!("{version}-test"))).expect("link the programs");
+    std::os::unix::fs::symlink(directory, cache_dir.join(format!("{version}-test"))).expect("link the programs");
 }
 
-fn unpack(version: &str, home: &Path) {
-    let lab = env::var_os("QUORATE_LAB_DIR").map_or_else(|| PathBuf::from(LAB), PathBuf::from);
+fn unpack(version: &str, install_dir: &Path) {
+    let lab = env::var_os("QUORATE_LAB_DIR").map_or_else(|| PathBuf::from(DEFAULT_LAB_DIR), PathBuf::from);
     let arch = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
     let archive = lab.join(format!("cache/mirror/v{version}/etcd-v{version}-linux-{arch}.tar.gz"));
     assert!(
@@ -51,20 +51,20 @@ fn unpack(version: &str, home: &Path) {
         "no etcd {version} for tests: {} is missing (set up the lab, or set QUORATE_LAB_DIR or QUORATE_ETCD_BIN_DIR)",
         archive.display()
     );
-    let parent = home.parent().expect("a directory under target");
+    let parent = install_dir.parent().expect("a directory under target");
     fs::create_dir_all(parent).expect("create the directory of test binaries");
     let staging = tempfile::tempdir_in(parent).expect("create a staging directory");
-    let done = Command::new("tar")
+    let status = Command::new("tar")
         .args(["--strip-components=1", "--no-same-owner", "-xzf"])
         .arg(&archive)
         .arg("-C")
         .arg(staging.path())
         .status()
         .expect("run tar");
-    assert!(done.success(), "tar could not unpack {}", archive.display());
+    assert!(status.success(), "tar could not unpack {}", archive.display());
     // Losing the race against another test process is fine: its copy is as good.
-    if let Err(e) = fs::rename(staging.path(), home) {
-        assert!(home.join("etcd").exists(), "{}: {e}", home.display());
+    if let Err(e) = fs::rename(staging.path(), install_dir) {
+        assert!(install_dir.join("etcd").exists(), "{}: {e}", install_dir.display());
     }
 }
 

@@ -17,7 +17,7 @@ use std::{
 use tempfile::TempDir;
 
 /// What is decided about a member before it starts.
-pub(super) struct Shape {
+pub(super) struct MemberConfig {
     pub name: String,
     pub client_url: String,
     pub listen_peer_url: String,
@@ -26,9 +26,9 @@ pub(super) struct Shape {
 
 /// A member's process, running or not.
 pub struct EtcdProcess {
-    shape: Shape,
+    config: MemberConfig,
     /// Where it listens for clients, if something else does so at its client URL.
-    behind: Option<SocketAddr>,
+    backend_address: Option<SocketAddr>,
     binary: PathBuf,
     bootstrap: Vec<String>,
     dir: TempDir,
@@ -36,42 +36,50 @@ pub struct EtcdProcess {
 }
 
 impl EtcdProcess {
-    pub(super) fn start(binary: &Path, shape: Shape, initial: &str, token: &str, state: &str, more: &[String]) -> Self {
+    pub(super) fn start(
+        binary: &Path,
+        config: MemberConfig,
+        initial: &str,
+        token: &str,
+        state: &str,
+        extra_flags: &[String],
+    ) -> Self {
         let mut bootstrap = vec![
             format!("--initial-cluster={initial}"),
             format!("--initial-cluster-token={token}"),
             format!("--initial-cluster-state={state}"),
         ];
-        bootstrap.extend_from_slice(more);
+        bootstrap.extend_from_slice(extra_flags);
         let dir = TempDir::with_prefix("quorate-etcd-").expect("a data directory");
-        let mut process = Self { shape, behind: None, binary: binary.to_owned(), bootstrap, dir, child: None };
+        let mut process =
+            Self { config, backend_address: None, binary: binary.to_owned(), bootstrap, dir, child: None };
         process.run();
         process
     }
 
     /// Name within the cluster.
     pub fn name(&self) -> &str {
-        &self.shape.name
+        &self.config.name
     }
 
     /// The one client URL.
     pub fn client_url(&self) -> &str {
-        &self.shape.client_url
+        &self.config.client_url
     }
 
     /// The peer URL others know it by.
     pub fn peer_url(&self) -> &str {
-        &self.shape.peer_url
+        &self.config.peer_url
     }
 
     /// Lets it listen for clients at another URL from its next start on: its data can be changed where nobody looks for it.
     pub fn listen_at(&mut self, client_url: &str) {
-        self.shape.client_url = client_url.to_owned();
+        self.config.client_url = client_url.to_owned();
     }
 
     /// Lets it listen there from its next start on, and still name its client URL to clients.
-    pub(super) fn listen_behind(&mut self, at: SocketAddr) {
-        self.behind = Some(at);
+    pub(super) fn listen_behind_relay(&mut self, address: SocketAddr) {
+        self.backend_address = Some(address);
     }
 
     /// Its data directory.
@@ -93,14 +101,15 @@ impl EtcdProcess {
             return;
         }
         let log = File::create(self.log_path()).expect("the log file");
-        let listens = self.behind.map_or_else(|| self.shape.client_url.clone(), |at| format!("http://{at}"));
+        let listen_url =
+            self.backend_address.map_or_else(|| self.config.client_url.clone(), |address| format!("http://{address}"));
         let child = Command::new(&self.binary)
-            .arg(format!("--name={}", self.shape.name))
+            .arg(format!("--name={}", self.config.name))
             .arg(format!("--data-dir={}", self.data_dir().display()))
-            .arg(format!("--listen-client-urls={listens}"))
-            .arg(format!("--advertise-client-urls={}", self.shape.client_url))
-            .arg(format!("--listen-peer-urls={}", self.shape.listen_peer_url))
-            .arg(format!("--initial-advertise-peer-urls={}", self.shape.peer_url))
+            .arg(format!("--listen-client-urls={listen_url}"))
+            .arg(format!("--advertise-client-urls={}", self.config.client_url))
+            .arg(format!("--listen-peer-urls={}", self.config.listen_peer_url))
+            .arg(format!("--initial-advertise-peer-urls={}", self.config.peer_url))
             .args(&self.bootstrap)
             // A shorter election timeout would let a loaded machine change the leader during a test.
             .args(["--heartbeat-interval=50", "--election-timeout=1000", "--unsafe-no-fsync", "--log-level=warn"])

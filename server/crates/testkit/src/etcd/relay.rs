@@ -21,28 +21,28 @@ pub struct Relay {
 #[derive(Default)]
 struct State {
     /// After which words of a client its answers are kept; none once they were said.
-    watched: Mutex<Option<Vec<u8>>>,
+    trigger: Mutex<Option<Vec<u8>>>,
     cut: Notify,
 }
 
 impl Relay {
-    pub(super) async fn open(at: SocketAddr, member: SocketAddr) -> Self {
-        let listener = TcpListener::bind(at).await.expect("a loopback port");
+    pub(super) async fn open(address: SocketAddr, member: SocketAddr) -> Self {
+        let listener = TcpListener::bind(address).await.expect("a loopback port");
         let state = Arc::new(State::default());
         let (shared, mut listening) = (state.clone(), JoinSet::new());
         listening.spawn(async move {
-            let mut open = JoinSet::new();
+            let mut connections = JoinSet::new();
             while let Ok((client, _)) = listener.accept().await {
-                open.spawn(carry(client, member, shared.clone()));
-                while open.try_join_next().is_some() {}
+                connections.spawn(forward(client, member, shared.clone()));
+                while connections.try_join_next().is_some() {}
             }
         });
         Self { state, _listener: listening }
     }
 
     /// From the next client that says `words` on, what the member answers it does not arrive.
-    pub fn keep_answer_to(&self, words: &str) {
-        *self.state.watched() = Some(words.as_bytes().to_vec());
+    pub fn drop_response_to(&self, trigger: &str) {
+        *self.state.trigger() = Some(trigger.as_bytes().to_vec());
     }
 
     /// Cuts the connection whose answers are kept.
@@ -52,47 +52,47 @@ impl Relay {
 }
 
 impl State {
-    fn watched(&self) -> MutexGuard<'_, Option<Vec<u8>>> {
-        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
+    fn trigger(&self) -> MutexGuard<'_, Option<Vec<u8>>> {
+        self.trigger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether the watched words were said by now, which is heard once. `said` is what is still of use of what the connection said.
-    fn hears(&self, said: &mut Vec<u8>, more: &[u8]) -> bool {
-        let mut watched = self.watched();
-        let Some(words) = watched.as_deref() else { return false };
-        said.extend_from_slice(more);
-        let heard = said.windows(words.len()).any(|some| some == words);
+    fn matches_trigger(&self, tail: &mut Vec<u8>, chunk: &[u8]) -> bool {
+        let mut trigger = self.trigger();
+        let Some(pattern) = trigger.as_deref() else { return false };
+        tail.extend_from_slice(chunk);
+        let matched = tail.windows(pattern.len()).any(|window| window == pattern);
         // They may come in two parts.
-        said.drain(..said.len().saturating_sub(words.len()));
-        if heard {
-            *watched = None;
+        tail.drain(..tail.len().saturating_sub(pattern.len()));
+        if matched {
+            *trigger = None;
         }
-        heard
+        matched
     }
 }
 
 /// Carries bytes both ways until either end closes, or answers are kept and the connection is cut.
-async fn carry(mut client: TcpStream, member: SocketAddr, state: Arc<State>) {
+async fn forward(mut client: TcpStream, member: SocketAddr, state: Arc<State>) {
     let Ok(mut member) = TcpStream::connect(member).await else { return };
-    let (mut ask, mut answer) = (vec![0; 32 << 10], vec![0; 32 << 10]);
-    let (mut said, mut kept) = (Vec::new(), false);
+    let (mut request, mut response) = (vec![0; 32 << 10], vec![0; 32 << 10]);
+    let (mut tail, mut dropping) = (Vec::new(), false);
     loop {
         tokio::select! {
-            read = client.read(&mut ask) => {
+            read = client.read(&mut request) => {
                 let Ok(n @ 1..) = read else { return };
                 // Before the member hears it: it might answer at once.
-                kept = kept || state.hears(&mut said, &ask[..n]);
-                if member.write_all(&ask[..n]).await.is_err() {
+                dropping = dropping || state.matches_trigger(&mut tail, &request[..n]);
+                if member.write_all(&request[..n]).await.is_err() {
                     return;
                 }
             }
-            read = member.read(&mut answer) => {
+            read = member.read(&mut response) => {
                 let Ok(n @ 1..) = read else { return };
-                if !kept && client.write_all(&answer[..n]).await.is_err() {
+                if !dropping && client.write_all(&response[..n]).await.is_err() {
                     return;
                 }
             }
-            () = state.cut.notified(), if kept => return,
+            () = state.cut.notified(), if dropping => return,
         }
     }
 }

@@ -1,12 +1,15 @@
 //! One member that speaks TLS, wants a client certificate, and knows users. Invariant: as for every cluster, real etcd with
 //! an address of its own.
 
-use super::{CALL, EtcdProcess, PATIENCE, VERSION, etcd_binary, own_address, shape, wire::Wire};
+use super::{
+    CALL_TIMEOUT, EtcdProcess, SETTLE_TIMEOUT, VERSION, etcd_binary, member_config, peer_proxy::PeerProxy,
+    unique_loopback_address,
+};
 use crate::{
-    pki::{Pair, Pki},
+    pki::{PemPair, Pki},
     until::until,
 };
-use quorate_etcd::{Material, MemberClient, MemberEndpoint};
+use quorate_etcd::{MemberClient, MemberEndpoint, RawCredentials};
 use std::path::Path;
 use tempfile::TempDir;
 
@@ -15,7 +18,7 @@ pub struct SecuredEtcd {
     process: EtcdProcess,
     pki: Pki,
     files: TempDir,
-    _wire: Wire,
+    _proxy: PeerProxy,
 }
 
 impl SecuredEtcd {
@@ -27,31 +30,33 @@ impl SecuredEtcd {
     /// # Panics
     /// Without binaries, and when it does not come up.
     pub async fn start() -> Self {
-        let (ip, wire) = (own_address(), Wire::new());
+        let (ip, proxy) = (unique_loopback_address(), PeerProxy::new());
         let pki = Pki::new("quorate test authority");
         let files = TempDir::with_prefix("quorate-pki-").expect("a directory");
         let pair = pki.member(&[&ip.to_string()]);
-        let put = |name: &str, text: &str| {
+        let write_file = |name: &str, text: &str| {
             let path = files.path().join(name);
             std::fs::write(&path, text).expect("write a certificate");
             path
         };
         let flag = |name: &str, path: &Path| format!("--{name}={}", path.display());
         let tls = [
-            flag("cert-file", &put("member.crt", &pair.certificate)),
-            flag("key-file", &put("member.key", &pair.key)),
-            flag("trusted-ca-file", &put("ca.crt", &pki.ca_pem())),
+            flag("cert-file", &write_file("member.crt", &pair.certificate)),
+            flag("key-file", &write_file("member.key", &pair.key)),
+            flag("trusted-ca-file", &write_file("ca.crt", &pki.ca_pem())),
             "--client-cert-auth=true".to_owned(),
         ];
-        let mut shape = shape(0, ip, &wire).await;
-        shape.client_url = shape.client_url.replacen("http:", "https:", 1);
-        let initial = format!("{}={}", shape.name, shape.peer_url);
-        let process = EtcdProcess::start(&etcd_binary(VERSION), shape, &initial, &format!("test-{ip}"), "new", &tls);
-        let new = Self { process, pki, files, _wire: wire };
-        let client = new.client(&new.material());
-        until(PATIENCE, "it answers", async || client.status(CALL).await.is_ok_and(|s| s.status.leader.is_some()))
-            .await;
-        new
+        let mut config = member_config(0, ip, &proxy).await;
+        config.client_url = config.client_url.replacen("http:", "https:", 1);
+        let initial = format!("{}={}", config.name, config.peer_url);
+        let process = EtcdProcess::start(&etcd_binary(VERSION), config, &initial, &format!("test-{ip}"), "new", &tls);
+        let etcd = Self { process, pki, files, _proxy: proxy };
+        let client = etcd.client(&etcd.credentials());
+        until(SETTLE_TIMEOUT, "it answers", async || {
+            client.status(CALL_TIMEOUT).await.is_ok_and(|s| s.status.leader.is_some())
+        })
+        .await;
+        etcd
     }
 
     /// Its process.
@@ -63,7 +68,7 @@ impl SecuredEtcd {
     ///
     /// # Panics
     /// When the files cannot be written.
-    pub fn serve(&self, pair: &Pair) {
+    pub fn serve(&self, pair: &PemPair) {
         for (name, text) in [("member.crt", &pair.certificate), ("member.key", &pair.key)] {
             std::fs::write(self.files.path().join(name), text).expect("write a certificate");
         }
@@ -75,23 +80,23 @@ impl SecuredEtcd {
     }
 
     /// What it wants from a client, without a login.
-    pub fn material(&self) -> Material {
+    pub fn credentials(&self) -> RawCredentials {
         let pair = self.pki.client("console");
         let (certificate, key) = (pair.certificate, pair.key.into());
-        Material { ca: self.pki.ca_pem(), certificate, key, ..Material::default() }
+        RawCredentials { ca: self.pki.ca_pem(), certificate, key, ..RawCredentials::default() }
     }
 
     /// The same with the login of `root`.
-    pub fn with_login(&self) -> Material {
-        Material { user: "root".into(), password: Self::PASSWORD.into(), ..self.material() }
+    pub fn root_credentials(&self) -> RawCredentials {
+        RawCredentials { user: "root".into(), password: Self::PASSWORD.into(), ..self.credentials() }
     }
 
     /// A fresh client with this access.
     ///
     /// # Panics
     /// When the access does not fit.
-    pub fn client(&self, material: &Material) -> MemberClient {
-        let access = material.access().expect("an access that fits");
+    pub fn client(&self, credentials: &RawCredentials) -> MemberClient {
+        let access = credentials.access().expect("an access that fits");
         let endpoint = MemberEndpoint::direct(self.process.client_url()).with_access(access);
         MemberClient::connect(&endpoint).expect("a client URL")
     }
@@ -100,13 +105,13 @@ impl SecuredEtcd {
     ///
     /// # Panics
     /// When etcd refuses.
-    pub async fn enable_users(&self) {
-        enable_users(&self.client(&self.material())).await;
+    pub async fn enable_auth(&self) {
+        enable_auth(&self.client(&self.credentials())).await;
     }
 }
 
-pub(super) async fn enable_users(client: &MemberClient) {
-    let enabled = client.call(CALL, async |etcd| {
+pub(super) async fn enable_auth(client: &MemberClient) {
+    let enabled = client.call(CALL_TIMEOUT, async |etcd| {
         let mut auth = etcd.auth_client();
         auth.user_add("root".to_owned(), SecuredEtcd::PASSWORD.to_owned(), None).await?;
         auth.role_add("root".to_owned()).await?;

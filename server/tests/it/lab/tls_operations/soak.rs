@@ -1,6 +1,6 @@
 //! The TLS operations on every layout, with rollbacks, crashes and expired certificates.
 
-use crate::lab::{PATIENCE, cluster::Cluster, crash::sigkill_in_every_step};
+use crate::lab::{TIMEOUT, cluster::LabCluster, crash::sigkill_in_every_step};
 use quorate_core::clock::{Clock, SystemClock};
 use quorate_domain::Timestamp;
 use quorate_pki::Authority;
@@ -14,19 +14,19 @@ use serde_json::{Value, json};
 
 const KINDS: [&str; 3] = ["enable_tls", "renew_certificates", "rotate_ca"];
 /// The TLS directory of the layout `env-tls`.
-const TLS: &str = "/etc/etcd/tls";
+const TLS_DIR: &str = "/etc/etcd/tls";
 
-async fn through_all_kinds(layout: &str, members: usize) {
-    let cluster = Cluster::adopted(layout, members, members).await;
-    if cluster.site.client_file("ca.pem").await.is_none() {
-        cluster.continue_to_end(&cluster.begin_and_wait("enable_tls").await).await;
+async fn run_all_tls_operations(layout: &str, members: usize) {
+    let cluster = LabCluster::adopted(layout, members, members).await;
+    if cluster.env.client_file("ca.pem").await.is_none() {
+        cluster.continue_to_end(&cluster.start_until_waiting("enable_tls").await).await;
     }
     // The console has no key for the CA of an adopted TLS cluster.
-    cluster.continue_to_end(&cluster.begin_and_wait("rotate_ca").await).await;
-    cluster.run("renew_certificates", cluster.itself()).await;
-    for host in cluster.site.lab.hosts() {
-        cluster.site.lab.kill(host).await;
-        cluster.site.lab.start(host).await;
+    cluster.continue_to_end(&cluster.start_until_waiting("rotate_ca").await).await;
+    cluster.run("renew_certificates", cluster.cluster_params()).await;
+    for host in cluster.env.lab.hosts() {
+        cluster.env.lab.kill(host).await;
+        cluster.env.lab.start(host).await;
     }
     cluster.assert_tls_only().await;
 }
@@ -35,7 +35,7 @@ macro_rules! layouts {
     ($($test:ident: $layout:literal, $members:literal;)+) => {$(
         #[tokio::test(flavor = "multi_thread")]
         async fn $test() {
-            through_all_kinds($layout, $members).await;
+            run_all_tls_operations($layout, $members).await;
         }
     )+};
 }
@@ -55,91 +55,95 @@ async fn a_rollback_restores_the_files_and_the_consoles_access() {
     for (layout, members, kind) in
         [("rpm+login", 3, "enable_tls"), ("yaml", 2, "enable_tls"), ("yaml-tls", 3, "rotate_ca")]
     {
-        let cluster = Cluster::adopted(layout, members, members).await;
+        let cluster = LabCluster::adopted(layout, members, members).await;
         let state = "find /etc/etcd /etc/systemd/system -type f -exec sha256sum {} + -exec stat -c '%n %U %a' {} + | sort; \
                      /root/client/etcdctl member list";
-        let before = cluster.on_first(state).await;
-        let operation = cluster.begin_and_wait(kind).await;
-        cluster.choose(&operation, "undo").await;
-        cluster.rests_in(&operation, "unwound").await;
-        assert_eq!(cluster.on_first(state).await, before, "{layout}");
-        cluster.healthy(members).await;
-        cluster.run("move_leader", cluster.itself()).await;
+        let before = cluster.exec_on_first(state).await;
+        let operation = cluster.start_until_waiting(kind).await;
+        cluster.apply_action(&operation, "undo").await;
+        cluster.assert_stops_in(&operation, "unwound").await;
+        assert_eq!(cluster.exec_on_first(state).await, before, "{layout}");
+        cluster.wait_healthy(members).await;
+        cluster.run("move_leader", cluster.cluster_params()).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_console_is_killed_in_every_step_and_reveals_no_key() {
-    let mut cluster = Cluster::adopted("rpm", 3, 3).await;
-    let mut places = Vec::new();
+async fn tls_operations_survive_sigkill_in_every_step_and_leak_no_key() {
+    let mut cluster = LabCluster::adopted("rpm", 3, 3).await;
+    let mut outputs = Vec::new();
     for kind in KINDS {
-        places.push(cluster.plan(kind, cluster.itself()).await.to_string());
-        let operation = cluster.site.app.start_operation(kind, cluster.itself()).await;
-        sigkill_in_every_step(&mut cluster.site, &operation).await;
-        places.push(cluster.site.app.get(&format!("/operations/{operation}")).await.to_string());
+        outputs.push(cluster.plan(kind, cluster.cluster_params()).await.to_string());
+        let operation = cluster.env.app.start_operation(kind, cluster.cluster_params()).await;
+        sigkill_in_every_step(&mut cluster.env, &operation).await;
+        outputs.push(cluster.env.app.get(&format!("/operations/{operation}")).await.to_string());
         cluster.assert_tls_only().await;
     }
-    places.push(cluster.site.app.get("/audit").await.to_string());
-    places.push(cluster.on_first("journalctl --no-pager").await);
-    let mut files = vec![(String::new(), std::fs::read_to_string(cluster.site.app.log_path()).expect("the log"))];
-    crate::lab::secrets::files(cluster.site.app.data_dir(), &mut files);
-    let key = cluster.on_first(&format!("sed -n 3p {TLS}/member.key")).await;
-    for place in places.iter().chain(files.iter().map(|(_, content)| content)) {
-        let found = ["BEGIN PRIVATE KEY", key.trim()].into_iter().find(|secret| place.contains(secret));
-        assert_eq!(found, None, "in: {}", place.chars().take(200).collect::<String>());
+    outputs.push(cluster.env.app.get("/audit").await.to_string());
+    outputs.push(cluster.exec_on_first("journalctl --no-pager").await);
+    let mut files = vec![(String::new(), std::fs::read_to_string(cluster.env.app.log_path()).expect("the log"))];
+    crate::lab::secrets::collect_files(cluster.env.app.data_dir(), &mut files);
+    let key = cluster.exec_on_first(&format!("sed -n 3p {TLS_DIR}/member.key")).await;
+    for content in outputs.iter().chain(files.iter().map(|(_, content)| content)) {
+        let leaked = ["BEGIN PRIVATE KEY", key.trim()].into_iter().find(|secret| content.contains(secret));
+        assert_eq!(leaked, None, "in: {}", content.chars().take(200).collect::<String>());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_loses_power_during_each_kind() {
-    let cluster = Cluster::adopted("rpm", 3, 3).await;
-    let (app, lab) = (&cluster.site.app, &cluster.site.lab);
-    for (kind, stage) in KINDS.into_iter().zip(["peers_node", "members", "trust_both_node"]) {
-        let plan = cluster.plan(kind, cluster.itself()).await;
+async fn tls_operations_survive_a_host_power_loss() {
+    let cluster = LabCluster::adopted("rpm", 3, 3).await;
+    let (app, lab) = (&cluster.env.app, &cluster.env.lab);
+    for (kind, step_prefix) in KINDS.into_iter().zip(["peers_node", "members", "trust_both_node"]) {
+        let plan = cluster.plan(kind, cluster.cluster_params()).await;
         let steps = plan["steps"].as_array().expect("steps");
-        let step = steps.iter().position(|step| text(&step["key"]).starts_with(stage)).expect("the stage");
-        let own = |key: String| lab.hosts().iter().find(|host| key.ends_with(&host.number.to_string()));
-        let victim = own(text(&steps[step]["key"])).unwrap_or(&lab.hosts()[1]);
-        let operation = app.start_operation(kind, cluster.itself()).await;
-        app.begins(&operation, step, PATIENCE).await;
+        let step = steps.iter().position(|step| text(&step["key"]).starts_with(step_prefix)).expect("the stage");
+        let host_of_step = |key: String| lab.hosts().iter().find(|host| key.ends_with(&host.number.to_string()));
+        let victim = host_of_step(text(&steps[step]["key"])).unwrap_or(&lab.hosts()[1]);
+        let operation = app.start_operation(kind, cluster.cluster_params()).await;
+        app.wait_for_step(&operation, step, TIMEOUT).await;
         lab.kill(victim).await;
-        let state = app.rest(&operation, PATIENCE).await["summary"]["state"].clone();
+        let state = app.wait_idle(&operation, TIMEOUT).await["summary"]["state"].clone();
         lab.start(victim).await;
         // A renewal is short enough to finish first.
         if kind != "renew_certificates" || state != "done" {
             assert_eq!(state, "stuck", "{kind}");
-            cluster.choose(&operation, "retry").await;
+            cluster.apply_action(&operation, "retry").await;
         }
         if kind != "renew_certificates" {
-            cluster.rests_in(&operation, "waiting").await;
-            cluster.choose(&operation, "proceed").await;
+            cluster.assert_stops_in(&operation, "waiting").await;
+            cluster.apply_action(&operation, "proceed").await;
         }
-        cluster.rests_in(&operation, "done").await;
+        cluster.assert_stops_in(&operation, "done").await;
         cluster.assert_tls_only().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_certificates_are_renewed_and_an_expired_ca_is_rotated() {
-    let (cluster, ca) = Cluster::with_old_ca().await;
+    let (cluster, ca) = LabCluster::with_old_ca().await;
     cluster.install_certificates(&ca, days_ago(400)).await;
     cluster.restart_and_lose_contact().await;
-    cluster.run("renew_certificates", cluster.itself()).await;
+    cluster.run("renew_certificates", cluster.cluster_params()).await;
     cluster.assert_tls_only().await;
 
     let expired = Authority::generate("expired", days_ago(4000)).expect("a CA");
     cluster.install_certificates(&expired, days_ago(4000)).await;
     cluster.restart_and_lose_contact().await;
-    let refused = cluster.plan("renew_certificates", cluster.itself()).await;
+    let failing_plan = cluster.plan("renew_certificates", cluster.cluster_params()).await;
     let points_to_rotation = |check: &Value| check["verdict"] == "fail" && text(&check["advice"]).contains("rotate_ca");
-    assert!(refused["checks"].as_array().expect("checks").iter().any(points_to_rotation), "{}", refused["checks"]);
-    cluster.run("rotate_ca", cluster.itself()).await;
+    assert!(
+        failing_plan["checks"].as_array().expect("checks").iter().any(points_to_rotation),
+        "{}",
+        failing_plan["checks"]
+    );
+    cluster.run("rotate_ca", cluster.cluster_params()).await;
     cluster.assert_tls_only().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn due_certificates_renew_automatically_unless_switched_off_or_just_renewed() {
-    let (mut cluster, ca) = Cluster::with_old_ca().await;
+    let (mut cluster, ca) = LabCluster::with_old_ca().await;
     cluster.install_certificates(&ca, days_ago(300)).await;
     cluster.set_auto_renew(false).await;
     assert_eq!(cluster.renewals_after_a_check().await.len(), 0);
@@ -147,10 +151,11 @@ async fn due_certificates_renew_automatically_unless_switched_off_or_just_renewe
     cluster.set_auto_renew(true).await;
     let renewals = cluster.renewals_after_a_check().await;
     assert_eq!(renewals.len(), 1);
-    cluster.rests_in(&text(&renewals[0]["id"]), "done").await;
-    let renewed = quorate_pki::inspect(&cluster.on_first(&format!("cat {TLS}/own.pem")).await).expect("a certificate");
+    cluster.assert_stops_in(&text(&renewals[0]["id"]), "done").await;
+    let renewed =
+        quorate_pki::inspect(&cluster.exec_on_first(&format!("cat {TLS_DIR}/own.pem")).await).expect("a certificate");
     assert!(renewed.not_before > days_ago(2), "{renewed:?}");
-    assert!(cluster.site.app.get("/audit").await.to_string().contains("renew certificates"));
+    assert!(cluster.env.app.get("/audit").await.to_string().contains("renew certificates"));
 
     cluster.install_certificates(&ca, days_ago(300)).await;
     assert_eq!(cluster.renewals_after_a_check().await.len(), 1);
@@ -160,13 +165,14 @@ fn days_ago(days: i64) -> Timestamp {
     SystemClock.now().plus_millis(-days * 86_400_000)
 }
 
-impl Cluster {
+impl LabCluster {
     async fn assert_tls_only(&self) {
-        let members = self.site.lab.hosts().len();
-        self.healthy(members).await;
+        let members = self.env.lab.hosts().len();
+        self.wait_healthy(members).await;
         self.issue_client("new").await;
-        until(PATIENCE, "every member accepts TLS clients", async || self.accepts(Some("new")).await == members).await;
-        assert_eq!(self.accepts(None).await, 0);
+        until(TIMEOUT, "every member accepts TLS clients", async || self.count_accepting(Some("new")).await == members)
+            .await;
+        assert_eq!(self.count_accepting(None).await, 0);
     }
 
     /// A cluster that was rotated to an imported CA, which can issue certificates with past dates.
@@ -176,30 +182,30 @@ impl Cluster {
         let body =
             json!({"certificate": ca.pair().certificate, "key": ca.pair().key.expose_secret(), "rotation": true});
         cluster.put("ca", body).await;
-        cluster.continue_to_end(&cluster.begin_and_wait("rotate_ca").await).await;
+        cluster.continue_to_end(&cluster.start_until_waiting("rotate_ca").await).await;
         (cluster, ca)
     }
 
     async fn install_certificates(&self, ca: &Authority, issued: Timestamp) {
-        for (index, host) in self.site.lab.hosts().iter().enumerate() {
+        for (index, host) in self.env.lab.hosts().iter().enumerate() {
             let pair = ca.issue_member(&host.name, std::slice::from_ref(&host.address), issued).expect("issued");
-            self.put_file(index, &format!("{TLS}/ca.pem"), &ca.pair().certificate).await;
-            self.put_file(index, &format!("{TLS}/own.pem"), &pair.certificate).await;
-            self.put_file(index, &format!("{TLS}/own.key"), pair.key.expose_secret()).await;
+            self.put_file(index, &format!("{TLS_DIR}/ca.pem"), &ca.pair().certificate).await;
+            self.put_file(index, &format!("{TLS_DIR}/own.pem"), &pair.certificate).await;
+            self.put_file(index, &format!("{TLS_DIR}/own.key"), pair.key.expose_secret()).await;
         }
     }
 
     async fn restart_and_lose_contact(&self) {
-        for host in self.site.lab.hosts() {
-            self.site.lab.exec(host, "systemctl stop etcd && systemctl start --no-block etcd").await;
+        for host in self.env.lab.hosts() {
+            self.env.lab.exec(host, "systemctl stop etcd && systemctl start --no-block etcd").await;
         }
-        until(PATIENCE, "the console loses contact", async || self.view().await["leader"].is_null()).await;
+        until(TIMEOUT, "the console loses contact", async || self.view().await["leader"].is_null()).await;
     }
 
     pub(super) async fn put(&self, path: &str, body: Value) {
         let path = format!("/clusters/{}/{path}", self.id);
-        let (status, answer) = self.site.app.request(Method::PUT, &path, Some(body)).await;
-        assert!(status.is_success(), "{path}: {status} {answer}");
+        let (status, response) = self.env.app.request(Method::PUT, &path, Some(body)).await;
+        assert!(status.is_success(), "{path}: {status} {response}");
     }
 
     async fn set_auto_renew(&self, enabled: bool) {
@@ -208,10 +214,10 @@ impl Cluster {
 
     /// Restarts the console, waits for the renewal job's first run, and lists all renewals.
     async fn renewals_after_a_check(&mut self) -> Vec<Value> {
-        self.site.app.kill().await;
-        self.site.app.launch().await;
-        let app = &self.site.app;
-        let result = until_some(PATIENCE, "the renewal job runs", async || {
+        self.env.app.kill().await;
+        self.env.app.launch().await;
+        let app = &self.env.app;
+        let result = until_some(TIMEOUT, "the renewal job runs", async || {
             let response = reqwest::Client::new().get(app.url("/metrics")).bearer_auth(app.token()).send().await;
             let metrics = response.expect("metrics").text().await.expect("text");
             let (_, rest) = metrics.split_once("quorate_job_last_run_success{name=\"certificate_renewal\"} ")?;

@@ -1,35 +1,35 @@
 //! A real Patroni through all TLS operations.
 
 use crate::lab::{
-    cluster::Cluster,
+    cluster::LabCluster,
     patroni::{LOGIN, Patroni},
 };
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn patroni_keeps_committing_through_all_tls_operations_and_with_authentication() {
-    let cluster = Cluster::adopted("rpm", 3, 3).await;
+    let cluster = LabCluster::adopted("rpm", 3, 3).await;
     let endpoints = |scheme: &str| -> Vec<String> {
-        cluster.site.lab.hosts().iter().map(|host| format!("{scheme}://{}:2379", host.address)).collect()
+        cluster.env.lab.hosts().iter().map(|host| format!("{scheme}://{}:2379", host.address)).collect()
     };
-    let mut patroni = Patroni::start(Patroni::current(&cluster.site.lab), &endpoints("http"), None).await;
+    let mut patroni = Patroni::start(Patroni::pypi_bin_dir(&cluster.env.lab), &endpoints("http"), None).await;
     cluster.put("etcd-roles/patroni", json!({"permissions": [{"key": "/service/", "access": "readwrite"}]})).await;
     cluster.put("etcd-users/patroni", json!({"password": LOGIN.1, "roles": ["patroni"]})).await;
 
-    let operation = cluster.begin_and_wait("enable_tls").await;
+    let operation = cluster.start_until_waiting("enable_tls").await;
     patroni.assert_undisturbed().await;
-    patroni.switch(&endpoints("https"), &cluster.client_certificate("patroni").await).await;
+    patroni.switch_endpoints(&endpoints("https"), &cluster.client_certificate("patroni").await).await;
     cluster.continue_to_end(&operation).await;
     patroni.assert_undisturbed().await;
 
     cluster.run("set_authentication", json!({"cluster": cluster.id, "enabled": true})).await;
     patroni.assert_undisturbed().await;
-    cluster.run("renew_certificates", cluster.itself()).await;
+    cluster.run("renew_certificates", cluster.cluster_params()).await;
     patroni.assert_undisturbed().await;
 
-    let operation = cluster.begin_and_wait("rotate_ca").await;
+    let operation = cluster.start_until_waiting("rotate_ca").await;
     patroni.assert_undisturbed().await;
-    patroni.switch(&endpoints("https"), &cluster.client_certificate("patroni").await).await;
+    patroni.switch_endpoints(&endpoints("https"), &cluster.client_certificate("patroni").await).await;
     cluster.continue_to_end(&operation).await;
     patroni.assert_undisturbed().await;
 }

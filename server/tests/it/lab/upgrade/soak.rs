@@ -1,7 +1,7 @@
 //! Long paths, every layout, packages, rollbacks and the runbook.
 
-use super::{FILES, PATIENCE, Upgrade};
-use crate::lab::cluster::Cluster;
+use super::{FILES, TIMEOUT, UpgradeFixture};
+use crate::lab::cluster::LabCluster;
 use quorate_testkit::{
     app::text,
     etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7},
@@ -12,9 +12,9 @@ use tokio::process::Command;
 const PACKAGES: &str = "dpkg-query --show --showformat '${Version} ${db:Status-Abbrev}\n' etcd-server etcd-client";
 
 /// From 3.5.16 to 3.7 and back. `setting` is a script that enables the initial corruption check.
-async fn round_trip(layout: &str, setting: &str) -> Upgrade {
-    let upgrade = Upgrade::adopt(layout, 3).await;
-    upgrade.on_all(&format!("{setting}; systemctl daemon-reload")).await;
+async fn round_trip(layout: &str, setting: &str) -> UpgradeFixture {
+    let upgrade = UpgradeFixture::adopt(layout, 3).await;
+    upgrade.exec_on_all(&format!("{setting}; systemctl daemon-reload")).await;
     let plan = upgrade.0.plan("upgrade_cluster", upgrade.params(ETCD_3_7)).await;
     assert_eq!(plan["params"]["via"], json!([ETCD_3_5, ETCD_3_6]), "{}", plan["checks"]);
     upgrade.0.run("upgrade_cluster", upgrade.params(ETCD_3_7)).await;
@@ -41,16 +41,16 @@ async fn soak_flags_with_tls_and_authentication_go_to_3_7_and_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_debian_package_is_held_and_replaced_by_archives() {
     let upgrade = round_trip("debian", "echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/default/etcd").await;
-    assert_eq!(upgrade.on_all(PACKAGES).await, ["3.5.16-4 hi \n3.5.16-4 hi \n"; 3]);
+    assert_eq!(upgrade.exec_on_all(PACKAGES).await, ["3.5.16-4 hi \n3.5.16-4 hi \n"; 3]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_the_other_layouts_are_upgraded() {
     for layout in ["rpm", "env-root", "yaml-tls", "host-names", "any-address"] {
         eprintln!("layout {layout}");
-        let upgrade = Upgrade::adopt(&format!("{layout}+v{ETCD_3_5}"), 2).await;
+        let upgrade = UpgradeFixture::adopt(&format!("{layout}+v{ETCD_3_5}"), 2).await;
         // The check for v2 data needs it.
-        upgrade.on(0, "rm -f /usr/bin/etcdutl /usr/local/bin/etcdutl").await;
+        upgrade.exec_on(0, "rm -f /usr/bin/etcdutl /usr/local/bin/etcdutl").await;
         upgrade.0.run("upgrade_cluster", upgrade.params(ETCD_3_6)).await;
         upgrade.assert_version(ETCD_3_6).await;
     }
@@ -58,12 +58,12 @@ async fn soak_the_other_layouts_are_upgraded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_packages_go_from_3_4_to_3_5_and_archives_continue_to_3_7() {
-    let upgrade = Upgrade::adopt("debian+login+v3.4.23", 3).await;
+    let upgrade = UpgradeFixture::adopt("debian+login+v3.4.23", 3).await;
     let plan = upgrade.0.plan("upgrade_cluster", upgrade.params("3.5.16")).await;
     assert_eq!(plan["params"]["source"], json!({"from": "package"}), "{}", plan["checks"]);
     upgrade.0.run("upgrade_cluster", upgrade.params("3.5.16")).await;
     upgrade.assert_version("3.5.16").await;
-    assert_eq!(upgrade.on_all(PACKAGES).await, ["3.5.16-4 ii \n3.5.16-4 ii \n"; 3]);
+    assert_eq!(upgrade.exec_on_all(PACKAGES).await, ["3.5.16-4 ii \n3.5.16-4 ii \n"; 3]);
     upgrade.0.run("upgrade_cluster", upgrade.params(ETCD_3_7)).await;
     upgrade.assert_version(ETCD_3_7).await;
 }
@@ -71,19 +71,19 @@ async fn soak_packages_go_from_3_4_to_3_5_and_archives_continue_to_3_7() {
 /// etcd 3.5.16 stores promoted members as learners, with which 3.6 does not start.
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_an_installed_cluster_with_promoted_learners_survives_a_console_crash() {
-    let mut cluster = Cluster::of(1).await;
-    let mut add = cluster.add(1);
-    add["members"] = json!([{"host": cluster.site.ids[1]}, {"host": cluster.site.ids[2]}]);
+    let mut cluster = LabCluster::with_members(1).await;
+    let mut add = cluster.add_params(1);
+    add["members"] = json!([{"host": cluster.env.host_ids[1]}, {"host": cluster.env.host_ids[2]}]);
     cluster.run("add_member", add).await;
-    let params = json!({"cluster": cluster.id, "version": ETCD_3_7, "download_url": cluster.site.lab.mirror()});
-    let operation = cluster.site.app.start_operation("upgrade_cluster", params).await;
+    let params = json!({"cluster": cluster.id, "version": ETCD_3_7, "download_url": cluster.env.lab.mirror()});
+    let operation = cluster.env.app.start_operation("upgrade_cluster", params).await;
     for step in [3, 6, 13, 18] {
-        cluster.site.app.begins(&operation, step, PATIENCE).await;
-        cluster.site.app.kill().await;
-        cluster.site.app.launch().await;
+        cluster.env.app.wait_for_step(&operation, step, TIMEOUT).await;
+        cluster.env.app.kill().await;
+        cluster.env.app.launch().await;
     }
-    cluster.site.app.done(&operation, PATIENCE).await;
-    cluster.site.assert_installed().await;
+    cluster.env.app.wait_done(&operation, TIMEOUT).await;
+    cluster.env.assert_installed().await;
     let view = cluster.view().await;
     let members = view["members"].as_array().expect("members");
     assert!(members.iter().all(|member| member["status"]["version"] == ETCD_3_7), "{view}");
@@ -91,28 +91,28 @@ async fn soak_an_installed_cluster_with_promoted_learners_survives_a_console_cra
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_mixed_versions_are_rolled_back_in_both_directions() {
-    let upgrade = Upgrade::adopt("yaml", 3).await;
-    upgrade.on_all("echo 'experimental-initial-corrupt-check: true' >>/etc/etcd/etcd.conf.yaml").await;
-    let before = upgrade.on_all(FILES).await;
+    let upgrade = UpgradeFixture::adopt("yaml", 3).await;
+    upgrade.exec_on_all("echo 'experimental-initial-corrupt-check: true' >>/etc/etcd/etcd.conf.yaml").await;
+    let before = upgrade.exec_on_all(FILES).await;
     upgrade.break_on(2, ETCD_3_6).await;
     let operation = upgrade.run_until_failure("upgrade_cluster", ETCD_3_7).await;
     upgrade.roll_back(&operation).await;
     upgrade.assert_version("3.5.16").await;
-    assert_eq!(upgrade.on_all(FILES).await, before);
+    assert_eq!(upgrade.exec_on_all(FILES).await, before);
 
-    upgrade.on_all(": >/etc/refuse").await;
+    upgrade.exec_on_all(": >/etc/refuse").await;
     upgrade.0.run("upgrade_cluster", upgrade.params(ETCD_3_6)).await;
-    let before = upgrade.on_all(FILES).await;
-    upgrade.break_on(upgrade.leader().await, ETCD_3_5).await;
+    let before = upgrade.exec_on_all(FILES).await;
+    upgrade.break_on(upgrade.leader_index().await, ETCD_3_5).await;
     let operation = upgrade.run_until_failure("downgrade_cluster", ETCD_3_5).await;
     upgrade.roll_back(&operation).await;
     upgrade.assert_version(ETCD_3_6).await;
-    assert_eq!(upgrade.on_all(FILES).await, before);
+    assert_eq!(upgrade.exec_on_all(FILES).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_the_only_member_is_restored_after_it_fails() {
-    let upgrade = Upgrade::adopt(&format!("rpm+v{ETCD_3_6}"), 1).await;
+    let upgrade = UpgradeFixture::adopt(&format!("rpm+v{ETCD_3_6}"), 1).await;
     upgrade.break_on(0, ETCD_3_7).await;
     let operation = upgrade.run_until_failure("upgrade_cluster", ETCD_3_7).await;
     upgrade.roll_back(&operation).await;
@@ -121,30 +121,30 @@ async fn soak_the_only_member_is_restored_after_it_fails() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_the_runbook_restores_a_failed_member_then_upgrades_and_downgrades() {
-    let upgrade = Upgrade::adopt(&format!("env-tls+fast+v{ETCD_3_5}"), 3).await;
-    upgrade.on_all("echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/etcd/etcd.conf").await;
+    let upgrade = UpgradeFixture::adopt(&format!("env-tls+fast+v{ETCD_3_5}"), 3).await;
+    upgrade.exec_on_all("echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/etcd/etcd.conf").await;
     let run = async |kind: &str, version: &str| {
         let script = tempfile::NamedTempFile::new().expect("a file");
         let plan = upgrade.0.plan(kind, upgrade.params(version)).await;
         std::fs::write(&script, text(&plan["runbook"])).expect("written");
         let mut bash = Command::new("bash");
-        bash.arg(script.path()).env("SSH_OPTIONS", format!("-F {}/ssh_config", upgrade.0.site.lab.dir().display()));
+        bash.arg(script.path()).env("SSH_OPTIONS", format!("-F {}/ssh_config", upgrade.0.env.lab.dir().display()));
         for (variable, file) in [("CACERT", "ca.pem"), ("CERT", "client.pem"), ("KEY", "client.key")] {
             bash.env(format!("ETCDCTL_{variable}"), format!("/root/client/{file}"));
         }
         let output = bash.output().await.expect("bash runs");
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
-    let last = upgrade.leader().await;
-    upgrade.break_on(last, ETCD_3_6).await;
-    let (succeeded, printed) = run("upgrade_cluster", ETCD_3_6).await;
-    assert!(!succeeded && printed.contains("Roll back the failed step"), "{printed}");
-    assert_eq!(upgrade.running(last).await["etcdserver"], ETCD_3_5, "{printed}");
+    let leader = upgrade.leader_index().await;
+    upgrade.break_on(leader, ETCD_3_6).await;
+    let (succeeded, stderr) = run("upgrade_cluster", ETCD_3_6).await;
+    assert!(!succeeded && stderr.contains("Roll back the failed step"), "{stderr}");
+    assert_eq!(upgrade.running_versions(leader).await["etcdserver"], ETCD_3_5, "{stderr}");
 
-    upgrade.on_all(": >/etc/refuse; rm -r /usr/local/bin/.quorate-*").await;
+    upgrade.exec_on_all(": >/etc/refuse; rm -r /usr/local/bin/.quorate-*").await;
     for (kind, version) in [("upgrade_cluster", ETCD_3_6), ("downgrade_cluster", ETCD_3_5)] {
-        let (succeeded, printed) = run(kind, version).await;
-        assert!(succeeded, "{kind}: {printed}");
+        let (succeeded, stderr) = run(kind, version).await;
+        assert!(succeeded, "{kind}: {stderr}");
         upgrade.assert_version(version).await;
     }
 }

@@ -2,15 +2,15 @@
 //! state, so an abandoned attempt costs nothing.
 
 use super::{
-    Proved, Refusal, enrollment,
-    provider::{Expected, Provider},
+    OidcError, VerifiedIdentity, enrollment,
+    provider::{ExpectedLogin, Provider},
 };
 use crate::{
     actor::Actor,
     audit::AuditDraft,
     auth::{
         Auth,
-        sessions::{Entered, HALFWAY_MILLIS, ProvedBy, REAUTHENTICATION_MILLIS},
+        sessions::{LoginMethod, LoginOutcome, PENDING_LOGIN_TTL_MILLIS, REAUTHENTICATION_MILLIS},
     },
     error::CoreError,
 };
@@ -34,48 +34,49 @@ pub struct OidcAttempt {
     /// Where it goes on to.
     pub next: String,
     /// Who has to prove anew who it is; none for a login.
-    again: Option<UserId>,
+    #[serde(rename = "again")]
+    reauthenticating_user: Option<UserId>,
 }
 
 impl OidcAttempt {
     /// Whether an answer with this state is this attempt's.
-    pub fn is_of(&self, state: &str) -> bool {
+    pub fn matches_state(&self, state: &str) -> bool {
         self.state == state
     }
 
     /// Whether it is about somebody who is logged in.
-    pub fn is_again(&self) -> bool {
-        self.again.is_some()
+    pub fn is_reauthentication(&self) -> bool {
+        self.reauthenticating_user.is_some()
     }
 }
 
 /// Who tries to log in, before the provider has said who that is.
-const NOBODY: &str = "nobody";
+const UNKNOWN_USER: &str = "nobody";
 
 /// The most answers that are remembered.
-const ANSWERS_MAX: usize = 10_000;
+const MAX_USED_ATTEMPTS: usize = 10_000;
 
 /// What is known of the attempts that were answered, until they are too old anyway: the browser still has them, and they are good
 /// once. Beyond so many they are forgotten; a provider takes each of its codes once, too.
 #[derive(Debug, Default)]
-pub(crate) struct Answers(Mutex<HashMap<String, Timestamp>>);
+pub(crate) struct UsedAttempts(Mutex<HashMap<String, Timestamp>>);
 
-impl Answers {
+impl UsedAttempts {
     /// Whether this is the first one to an attempt.
-    fn first(&self, attempt: &OidcAttempt, now: Timestamp) -> bool {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.len() >= ANSWERS_MAX {
-            known.retain(|_, at| now < at.plus_millis(HALFWAY_MILLIS));
+    fn mark_used(&self, attempt: &OidcAttempt, now: Timestamp) -> bool {
+        let mut used = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if used.len() >= MAX_USED_ATTEMPTS {
+            used.retain(|_, at| now < at.plus_millis(PENDING_LOGIN_TTL_MILLIS));
         }
-        if known.len() >= ANSWERS_MAX {
-            known.clear();
+        if used.len() >= MAX_USED_ATTEMPTS {
+            used.clear();
         }
-        known.insert(attempt.state.clone(), attempt.at).is_none()
+        used.insert(attempt.state.clone(), attempt.at).is_none()
     }
 }
 
 /// A login that was begun.
-pub struct Begun {
+pub struct OidcRedirect {
     /// The page of the provider to go to.
     pub url: String,
     /// What the way back has to fit.
@@ -84,7 +85,7 @@ pub struct Begun {
 
 /// What the way back carries. No `Debug`: a code is in it.
 #[derive(Clone, Default, Deserialize)]
-pub struct OidcAnswer {
+pub struct OidcCallback {
     /// What the attempt is known by.
     #[serde(default)]
     pub state: String,
@@ -97,11 +98,11 @@ pub struct OidcAnswer {
 }
 
 /// How it ended.
-pub enum Arrived {
+pub enum OidcOutcome {
     /// In, or before the second factor.
-    Entered(Entered),
+    Login(LoginOutcome),
     /// Proved anew; counts until then.
-    Again(Timestamp),
+    Reauthenticated(Timestamp),
 }
 
 impl Auth {
@@ -109,36 +110,42 @@ impl Auth {
     ///
     /// # Errors
     /// `NotFound` without single sign-on; `Unreachable` when the provider does not answer as one.
-    pub async fn begin_oidc(&self, again: Option<&Actor>, next: &str, source: &str) -> Result<Begun, CoreError> {
-        let settings = self.enabled().await?;
-        let refused = async |no: Problem| {
-            let who = again.map_or(NOBODY, |actor| actor.name.as_str());
-            self.note_no_login(who, source, again.is_some(), &no).await?;
-            Err(CoreError::from(no))
+    pub async fn start_oidc(
+        &self,
+        reauthenticating: Option<&Actor>,
+        next: &str,
+        source: &str,
+    ) -> Result<OidcRedirect, CoreError> {
+        let settings = self.enabled_oidc_settings().await?;
+        let reject = async |problem: Problem| {
+            let user_name = reauthenticating.map_or(UNKNOWN_USER, |actor| actor.name.as_str());
+            self.record_oidc_failure(user_name, source, reauthenticating.is_some(), &problem).await?;
+            Err(CoreError::from(problem))
         };
         // Each one asks the provider.
-        let _turn = if again.is_none() { Some(self.login.provider_limiter.pass(source).await?) } else { None };
-        if let Some(actor) = again
-            && self.store.identity_of(&actor.user).await?.is_none_or(|known| known.issuer != settings.issuer)
+        let _slot =
+            if reauthenticating.is_none() { Some(self.login.provider_limiter.acquire(source).await?) } else { None };
+        if let Some(actor) = reauthenticating
+            && self.store.identity_of(&actor.user).await?.is_none_or(|identity| identity.issuer != settings.issuer)
         {
-            return refused(Problem::new(ProblemKind::Conflict, "This account is not linked to the provider")).await;
+            return reject(Problem::new(ProblemKind::Conflict, "This account is not linked to the provider")).await;
         }
-        let provider = match self.provider(&settings).await? {
+        let provider = match self.discover_provider(&settings).await? {
             Ok(provider) => provider,
-            Err(no) => return refused(no.general()).await,
+            Err(problem) => return reject(problem.into_problem()).await,
         };
-        let sent = provider.send(&settings, again.is_some());
+        let request = provider.authorization_request(&settings, reauthenticating.is_some());
         let attempt = OidcAttempt {
-            state: sent.state,
-            nonce: sent.nonce,
-            verifier: sent.verifier,
+            state: request.state,
+            nonce: request.nonce,
+            verifier: request.verifier,
             issuer: settings.issuer,
             client_id: settings.client_id,
             at: self.clock.now(),
             next: next.to_owned(),
-            again: again.map(|actor| actor.user.clone()),
+            reauthenticating_user: reauthenticating.map(|actor| actor.user.clone()),
         };
-        Ok(Begun { url: sent.url, attempt })
+        Ok(OidcRedirect { url: request.url, attempt })
     }
 
     /// Ends a login with what the provider sent back. `attempt` is what the browser kept; `actor` is who is logged in there.
@@ -148,56 +155,61 @@ impl Auth {
     pub async fn finish_oidc(
         &self,
         attempt: Option<OidcAttempt>,
-        answer: OidcAnswer,
+        callback: OidcCallback,
         actor: Option<&Actor>,
         source: &str,
-    ) -> Result<Arrived, CoreError> {
-        let _turn = if actor.is_none() { Some(self.login.provider_limiter.pass(source).await?) } else { None };
-        let again = attempt.as_ref().is_some_and(OidcAttempt::is_again);
-        let mut who = actor.filter(|_| again).map_or_else(|| NOBODY.to_owned(), |actor| actor.name.clone());
-        match self.arrival(attempt, answer, actor, source, &mut who).await {
+    ) -> Result<OidcOutcome, CoreError> {
+        let _slot = if actor.is_none() { Some(self.login.provider_limiter.acquire(source).await?) } else { None };
+        let is_reauthentication = attempt.as_ref().is_some_and(OidcAttempt::is_reauthentication);
+        let mut user_name =
+            actor.filter(|_| is_reauthentication).map_or_else(|| UNKNOWN_USER.to_owned(), |actor| actor.name.clone());
+        match self.handle_callback(attempt, callback, actor, source, &mut user_name).await {
             Err(CoreError::Problem(problem)) => {
-                self.note_no_login(&who, source, again, &problem).await?;
+                self.record_oidc_failure(&user_name, source, is_reauthentication, &problem).await?;
                 Err(problem.into())
             }
-            ended => ended,
+            result => result,
         }
     }
 
-    async fn arrival(
+    async fn handle_callback(
         &self,
         attempt: Option<OidcAttempt>,
-        answer: OidcAnswer,
+        callback: OidcCallback,
         actor: Option<&Actor>,
         source: &str,
-        who: &mut String,
-    ) -> Result<Arrived, CoreError> {
-        let settings = self.enabled().await?;
+        user_name: &mut String,
+    ) -> Result<OidcOutcome, CoreError> {
+        let settings = self.enabled_oidc_settings().await?;
         let now = self.clock.now();
-        let good = |attempt: &OidcAttempt| {
-            attempt.is_of(&answer.state)
-                && now < attempt.at.plus_millis(HALFWAY_MILLIS)
+        let is_valid = |attempt: &OidcAttempt| {
+            attempt.matches_state(&callback.state)
+                && now < attempt.at.plus_millis(PENDING_LOGIN_TTL_MILLIS)
                 && (&attempt.issuer, &attempt.client_id) == (&settings.issuer, &settings.client_id)
         };
-        let attempt = attempt.filter(good).filter(|attempt| self.login.answers.first(attempt, now)).ok_or_else(lost)?;
-        let proved = self.proved(&settings, &attempt, &answer, now).await?;
-        let login_time_unavailable = proved.login_time_unavailable;
-        match (&attempt.again, actor) {
+        let attempt = attempt
+            .filter(is_valid)
+            .filter(|attempt| self.login.used_oidc_attempts.mark_used(attempt, now))
+            .ok_or_else(unknown_attempt_error)?;
+        let verified = self.verify_callback(&settings, &attempt, &callback, now).await?;
+        let login_time_unavailable = verified.login_time_unavailable;
+        match (&attempt.reauthenticating_user, actor) {
             (None, _) => {
-                let row = self.arrive(&settings, proved, source, who).await?;
+                let row = self.find_or_create_user(&settings, verified, source, user_name).await?;
                 if login_time_unavailable {
                     self.login.enrollment_windows.open(&row.id, now);
                 }
-                let entered = self.entered(&row, ProvedBy::Provider).await?;
-                if let Entered::In(_) = entered {
-                    self.note_login(&row, source, "by single sign-on").await?;
+                let outcome = self.login_outcome(&row, LoginMethod::Provider).await?;
+                if let LoginOutcome::Complete(_) = outcome {
+                    self.record_login(&row, source, "by single sign-on").await?;
                 }
-                Ok(Arrived::Entered(entered))
+                Ok(OidcOutcome::Login(outcome))
             }
             (Some(user), Some(actor)) if *user == actor.user => {
-                let known = self.store.identity_of(user).await?;
-                let same = |known: &IdentityRow| (&known.issuer, &known.subject) == (&proved.issuer, &proved.subject);
-                if !known.as_ref().is_some_and(same) {
+                let linked = self.store.identity_of(user).await?;
+                let is_same_identity =
+                    |linked: &IdentityRow| (&linked.issuer, &linked.subject) == (&verified.issuer, &verified.subject);
+                if !linked.as_ref().is_some_and(is_same_identity) {
                     let title = "A different user logged in at the provider";
                     let detail = format!("Log in to the provider as {}.", actor.name);
                     return Err(Problem::new(ProblemKind::Forbidden, title).with_detail(detail).into());
@@ -209,59 +221,69 @@ impl Auth {
                 self.audit
                     .record(AuditDraft::by(actor, "session.reauthenticate", &actor.name).detail("by single sign-on"))
                     .await?;
-                Ok(Arrived::Again(now.plus_millis(REAUTHENTICATION_MILLIS)))
+                Ok(OidcOutcome::Reauthenticated(now.plus_millis(REAUTHENTICATION_MILLIS)))
             }
-            (Some(_), _) => Err(lost()),
+            (Some(_), _) => Err(unknown_attempt_error()),
         }
     }
 
     /// Whom the answer to an attempt is about.
-    async fn proved(
+    async fn verify_callback(
         &self,
         settings: &OidcSettings,
         attempt: &OidcAttempt,
-        answer: &OidcAnswer,
+        callback: &OidcCallback,
         now: Timestamp,
-    ) -> Result<Proved, CoreError> {
-        if let Some(error) = &answer.error {
-            return Err(declined(error).into());
+    ) -> Result<VerifiedIdentity, CoreError> {
+        if let Some(error) = &callback.error {
+            return Err(authorization_problem(error).into());
         }
-        let code = answer.code.as_deref().filter(|code| !code.is_empty()).ok_or_else(lost)?;
-        let provider = self.provider(settings).await?.map_err(Refusal::general)?;
-        provider.check_answer(answer.iss.as_deref()).map_err(Refusal::general)?;
-        let not_before = attempt.again.is_some().then_some(attempt.at);
-        let expected = Expected { nonce: &attempt.nonce, verifier: &attempt.verifier, not_before, now };
-        Ok(provider.redeem(settings, code, &expected).await.map_err(Refusal::general)?)
+        let code = callback.code.as_deref().filter(|code| !code.is_empty()).ok_or_else(unknown_attempt_error)?;
+        let provider = self.discover_provider(settings).await?.map_err(OidcError::into_problem)?;
+        provider.check_callback_issuer(callback.iss.as_deref()).map_err(OidcError::into_problem)?;
+        let not_before = attempt.reauthenticating_user.is_some().then_some(attempt.at);
+        let expected = ExpectedLogin { nonce: &attempt.nonce, verifier: &attempt.verifier, not_before, now };
+        Ok(provider.redeem(settings, code, &expected).await.map_err(OidcError::into_problem)?)
     }
 
-    async fn enabled(&self) -> Result<OidcSettings, CoreError> {
+    async fn enabled_oidc_settings(&self) -> Result<OidcSettings, CoreError> {
         let settings = Some(self.oidc_settings().await?).filter(|settings| settings.enabled);
-        let off = || Problem::new(ProblemKind::NotFound, "Single sign-on is not enabled");
-        Ok(settings.ok_or_else(off)?)
+        let not_enabled = || Problem::new(ProblemKind::NotFound, "Single sign-on is not enabled");
+        Ok(settings.ok_or_else(not_enabled)?)
     }
 
-    async fn provider(&self, settings: &OidcSettings) -> Result<Result<Provider, Refusal>, CoreError> {
-        let secret = self.store.sealed_setting(super::SETTING).await?;
+    async fn discover_provider(&self, settings: &OidcSettings) -> Result<Result<Provider, OidcError>, CoreError> {
+        let secret = self.store.encrypted_setting(super::SETTING_KEY).await?;
         Ok(Provider::discover(settings, secret, &self.redirect_uri()).await)
     }
 
-    async fn note_no_login(&self, who: &str, source: &str, again: bool, problem: &Problem) -> Result<(), CoreError> {
-        let action = if again { "session.reauthenticate" } else { "session.login" };
-        let draft = AuditDraft::of(who, source, action, who).outcome(AuditOutcome::Failed);
+    async fn record_oidc_failure(
+        &self,
+        user_name: &str,
+        source: &str,
+        is_reauthentication: bool,
+        problem: &Problem,
+    ) -> Result<(), CoreError> {
+        let action = if is_reauthentication { "session.reauthenticate" } else { "session.login" };
+        let draft = AuditDraft::by_name(user_name, source, action, user_name).outcome(AuditOutcome::Failed);
         let draft = draft.detail(&format!("by single sign-on: {}", problem.title));
-        if who == NOBODY { self.audit.record_of_nobody(draft).await } else { self.audit.record(draft).await }
+        if user_name == UNKNOWN_USER {
+            self.audit.record_unauthenticated(draft).await
+        } else {
+            self.audit.record(draft).await
+        }
     }
 }
 
 /// What an answer is told that no attempt of this browser fits.
-fn lost() -> CoreError {
+fn unknown_attempt_error() -> CoreError {
     Problem::new(ProblemKind::Forbidden, "This login has expired, was already used, or was not started in this browser")
         .with_detail("Log in again from this browser.")
         .into()
 }
 
 /// The provider did not let somebody in (RFC 6749, 4.1.2.1). Its own text is not shown: whoever makes the link writes it.
-fn declined(error: &str) -> Problem {
+fn authorization_problem(error: &str) -> Problem {
     match error {
         "access_denied" => {
             Problem::new(ProblemKind::Forbidden, "The provider denied access, or the login was cancelled")
@@ -272,9 +294,9 @@ fn declined(error: &str) -> Problem {
                 .with_detail("Try again later. Admins can log in with a password.")
         }
         error => {
-            let known = error.chars().all(|c| c.is_ascii_lowercase() || c == '_') && error.len() <= 60;
-            let word = if known { error } else { "unrecognized error code" };
-            Problem::new(ProblemKind::Unreachable, format!("The provider rejected the login: {word}")).with_detail(
+            let is_well_formed = error.chars().all(|c| c.is_ascii_lowercase() || c == '_') && error.len() <= 60;
+            let code = if is_well_formed { error } else { "unrecognized error code" };
+            Problem::new(ProblemKind::Unreachable, format!("The provider rejected the login: {code}")).with_detail(
                 "Ask an admin to check that the single sign-on settings match the provider's configuration.",
             )
         }

@@ -1,7 +1,7 @@
 //! The first second factor of a user whose provider cannot re-authenticate. Enrollment normally needs a re-authentication, which
 //! such a user could never give. A recent login at the provider replaces it, for enrollment only.
 
-use crate::{actor::Actor, auth::sessions::HALFWAY_MILLIS};
+use crate::{actor::Actor, auth::sessions::PENDING_LOGIN_TTL_MILLIS};
 use quorate_domain::{Problem, ProblemKind, Timestamp, UserId};
 use std::{
     collections::HashMap,
@@ -16,19 +16,19 @@ impl EnrollmentWindows {
     pub(super) fn open(&self, user: &UserId, now: Timestamp) {
         let mut windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         windows.retain(|_, until| now < *until);
-        windows.insert(user.clone(), now.plus_millis(HALFWAY_MILLIS));
+        windows.insert(user.clone(), now.plus_millis(PENDING_LOGIN_TTL_MILLIS));
     }
 
     /// Always false for a user with another way to re-authenticate.
     pub(crate) fn is_open(&self, actor: &Actor, now: Timestamp) -> bool {
         let windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        !actor.password && !actor.second_factor && windows.get(&actor.user).is_some_and(|until| now < *until)
+        !actor.has_password && !actor.has_second_factor && windows.get(&actor.user).is_some_and(|until| now < *until)
     }
 }
 
 /// The result of a re-authentication at a provider without `auth_time`.
 pub(super) fn second_factor_required(actor: &Actor) -> Problem {
-    let advice = match (actor.password, actor.second_factor) {
+    let advice = match (actor.has_password, actor.has_second_factor) {
         (true, _) => "Close this tab and enter your password instead.",
         (false, true) => "Close this tab and enter a two-factor authentication code instead.",
         (false, false) => {

@@ -1,63 +1,64 @@
 //! HTTP requests to the provider: no redirects, limited size and time, and the system's trusted certificates.
 
-use super::provider::Refusal;
-use crate::error::innermost;
+use super::provider::OidcError;
+use crate::error::root_cause;
 use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse};
 use reqwest::{Client, redirect::Policy};
 use std::{future::Future, pin::Pin, time::Duration};
 
 /// How long a provider may take for an answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest answer: sets of keys are some KiB.
-const ANSWER_MAX: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// A client.
-pub(super) struct Http(Client);
+pub(super) struct ProviderHttpClient(Client);
 
 /// Why there was no answer, in words.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct NoAnswer(String);
+pub(super) struct RequestError(String);
 
-impl Http {
+impl ProviderHttpClient {
     /// One without cookies and redirects.
-    pub(super) fn new() -> Result<Self, Refusal> {
+    pub(super) fn new() -> Result<Self, OidcError> {
         // reqwest comes without a provider of its own; whoever installed one before installed this one.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let builder = Client::builder().redirect(Policy::none()).timeout(PATIENCE).user_agent("quorate");
-        Ok(Self(builder.build().map_err(|error| Refusal::unreachable(&error.to_string()))?))
+        let builder = Client::builder().redirect(Policy::none()).timeout(TIMEOUT).user_agent("quorate");
+        Ok(Self(builder.build().map_err(|error| OidcError::unreachable(&error.to_string()))?))
     }
 
-    async fn answer(&self, request: HttpRequest) -> Result<HttpResponse, NoAnswer> {
-        let request: reqwest::Request = request.try_into().map_err(|_| NoAnswer("invalid endpoint URL".to_owned()))?;
-        let mut answer = self.0.execute(request).await.map_err(|error| NoAnswer(words(&error)))?;
+    async fn execute(&self, request: HttpRequest) -> Result<HttpResponse, RequestError> {
+        let request: reqwest::Request =
+            request.try_into().map_err(|_| RequestError("invalid endpoint URL".to_owned()))?;
+        let mut incoming = self.0.execute(request).await.map_err(|error| RequestError(error_message(&error)))?;
         let mut body = Vec::new();
-        while let Some(part) = answer.chunk().await.map_err(|error| NoAnswer(words(&error)))? {
-            if body.len() + part.len() > ANSWER_MAX {
-                return Err(NoAnswer("the response is too large".to_owned()));
+        while let Some(chunk) = incoming.chunk().await.map_err(|error| RequestError(error_message(&error)))? {
+            if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
+                return Err(RequestError("the response is too large".to_owned()));
             }
-            body.extend_from_slice(&part);
+            body.extend_from_slice(&chunk);
         }
         let mut response = HttpResponse::new(body);
-        *response.status_mut() = answer.status();
-        *response.headers_mut() = answer.headers().clone();
+        *response.status_mut() = incoming.status();
+        *response.headers_mut() = incoming.headers().clone();
         Ok(response)
     }
 }
 
-impl<'c> AsyncHttpClient<'c> for Http {
-    type Error = NoAnswer;
-    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, NoAnswer>> + Send + 'c>>;
+impl<'c> AsyncHttpClient<'c> for ProviderHttpClient {
+    type Error = RequestError;
+    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, RequestError>> + Send + 'c>>;
 
     fn call(&'c self, request: HttpRequest) -> Self::Future {
-        Box::pin(self.answer(request))
+        Box::pin(self.execute(request))
     }
 }
 
-fn words(error: &reqwest::Error) -> String {
+fn error_message(error: &reqwest::Error) -> String {
     if error.is_timeout() {
-        return format!("timed out after {} s", PATIENCE.as_secs());
+        return format!("timed out after {} s", TIMEOUT.as_secs());
     }
-    let cause = innermost(error);
+    let cause = root_cause(error);
     if error.is_connect() { format!("connecting failed: {cause}") } else { cause.to_string() }
 }

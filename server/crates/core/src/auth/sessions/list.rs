@@ -3,14 +3,14 @@
 use crate::{
     actor::Actor,
     audit::AuditDraft,
-    auth::{Auth, users::user_in},
+    auth::{Auth, users::load_user},
     error::CoreError,
     permit::{Permit, act},
 };
 use quorate_domain::{SessionId, UserId, users::SessionSummary};
 
 /// The most characters of a browser's own words that are kept.
-const WORDS_MAX: usize = 60;
+const MAX_USER_AGENT_CHARS: usize = 60;
 
 impl Auth {
     /// The actor's own sessions, last used first; `this` is the one that asks.
@@ -20,9 +20,9 @@ impl Auth {
     pub async fn own_sessions(
         &self,
         actor: &Actor,
-        this: Option<&SessionId>,
+        current: Option<&SessionId>,
     ) -> Result<Vec<SessionSummary>, CoreError> {
-        self.listed(Some(&actor.user), this).await
+        self.session_summaries(Some(&actor.user), current).await
     }
 
     /// Ends one of the actor's own sessions.
@@ -30,16 +30,16 @@ impl Auth {
     /// # Errors
     /// `NotFound`.
     pub async fn end_own_session(&self, actor: &Actor, id: &SessionId) -> Result<(), CoreError> {
-        self.end_listed(actor, &actor.user, id).await
+        self.end_session_by_id(actor, &actor.user, id).await
     }
 
     /// Ends the actor's own sessions but `this`; answers how many.
     ///
     /// # Errors
     /// The storage failed.
-    pub async fn end_other_sessions(&self, actor: &Actor, this: Option<&SessionId>) -> Result<u64, CoreError> {
+    pub async fn end_other_sessions(&self, actor: &Actor, current: Option<&SessionId>) -> Result<u64, CoreError> {
         let mut tx = self.store.begin().await?;
-        let ended = tx.delete_other_sessions(&actor.user, this).await?;
+        let ended = tx.delete_other_sessions(&actor.user, current).await?;
         let draft = AuditDraft::by(actor, "session.end_others", &actor.name).detail(&ended.to_string());
         draft.write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
@@ -54,9 +54,9 @@ impl Auth {
         &self,
         _permit: &Permit<act::ViewUsers>,
         user: Option<&UserId>,
-        this: Option<&SessionId>,
+        current: Option<&SessionId>,
     ) -> Result<Vec<SessionSummary>, CoreError> {
-        self.listed(user, this).await
+        self.session_summaries(user, current).await
     }
 
     /// Ends a session of a user.
@@ -69,7 +69,7 @@ impl Auth {
         user: &UserId,
         id: &SessionId,
     ) -> Result<(), CoreError> {
-        self.end_listed(permit.actor(), user, id).await
+        self.end_session_by_id(permit.actor(), user, id).await
     }
 
     /// Ends all sessions of a user; answers how many.
@@ -78,9 +78,9 @@ impl Auth {
     /// `NotFound`.
     pub async fn end_sessions(&self, permit: &Permit<act::ManageUsers>, user: &UserId) -> Result<u64, CoreError> {
         let mut tx = self.store.begin().await?;
-        let row = user_in(&mut tx, user).await?;
+        let row = load_user(&mut tx, user).await?;
         // A login that is halfway ends, too.
-        tx.raise_epoch(user).await?;
+        tx.increment_epoch(user).await?;
         let ended = tx.delete_sessions_of(user).await?;
         let draft = AuditDraft::by(permit.actor(), "session.end_all", &row.name).detail(&ended.to_string());
         draft.write(&mut tx, self.clock.now()).await?;
@@ -88,10 +88,10 @@ impl Auth {
         Ok(ended)
     }
 
-    async fn end_listed(&self, actor: &Actor, user: &UserId, id: &SessionId) -> Result<(), CoreError> {
+    async fn end_session_by_id(&self, actor: &Actor, user: &UserId, id: &SessionId) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        let row = user_in(&mut tx, user).await?;
-        if !tx.delete_listed_session(user, id).await? {
+        let row = load_user(&mut tx, user).await?;
+        if !tx.delete_session_by_public_id(user, id).await? {
             return Err(CoreError::not_found("session", id));
         }
         let draft = AuditDraft::by(actor, "session.end", &row.name).detail(id.as_str());
@@ -100,18 +100,22 @@ impl Auth {
         Ok(())
     }
 
-    async fn listed(&self, user: Option<&UserId>, this: Option<&SessionId>) -> Result<Vec<SessionSummary>, CoreError> {
+    async fn session_summaries(
+        &self,
+        user: Option<&UserId>,
+        current: Option<&SessionId>,
+    ) -> Result<Vec<SessionSummary>, CoreError> {
         let users = self.store.users().await?;
         let name = |id: &UserId| users.iter().find(|user| user.id == *id).map(|user| user.name.clone());
         let rows = self.store.sessions(user, self.clock.now()).await?;
         let summary = |row: quorate_store::SessionEntry| {
             Some(SessionSummary {
                 name: name(&row.user)?,
-                this: Some(&row.id) == this,
+                is_current: Some(&row.id) == current,
                 id: row.id,
                 user: row.user,
                 since: row.created_at,
-                seen: row.seen_at,
+                last_seen: row.seen_at,
                 source: row.source,
                 browser: row.browser,
             })
@@ -121,7 +125,7 @@ impl Auth {
 }
 
 /// A browser in words: `Firefox on Linux`. What nobody knows is kept as it calls itself, cut and without control characters.
-pub fn browser_words(agent: &str) -> String {
+pub fn describe_user_agent(agent: &str) -> String {
     // In this order: most browsers also claim to be Safari, and some to be Chrome.
     let browsers = [
         ("Firefox/", "Firefox"),
@@ -140,11 +144,13 @@ pub fn browser_words(agent: &str) -> String {
         ("CrOS", "ChromeOS"),
         ("Linux", "Linux"),
     ];
-    let found = |of: &[(&str, &'static str)]| of.iter().find(|(part, _)| agent.contains(part)).map(|(_, word)| *word);
-    match (found(&browsers), found(&systems)) {
+    let detect = |patterns: &[(&str, &'static str)]| {
+        patterns.iter().find(|(pattern, _)| agent.contains(pattern)).map(|(_, label)| *label)
+    };
+    match (detect(&browsers), detect(&systems)) {
         (Some(browser), Some(system)) => format!("{browser} on {system}"),
         (Some(browser), None) => browser.to_owned(),
-        _ => agent.chars().filter(|c| !c.is_control()).take(WORDS_MAX).collect(),
+        _ => agent.chars().filter(|c| !c.is_control()).take(MAX_USER_AGENT_CHARS).collect(),
     }
 }
 
@@ -153,16 +159,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn browsers_are_told_by_what_only_they_say() {
+    fn detects_browser_and_system_from_the_user_agent() {
         let chrome =
             "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36";
-        assert_eq!(browser_words(chrome), "Chrome on Linux");
-        assert_eq!(browser_words(&format!("{chrome} Edg/140.0")), "Edge on Linux");
+        assert_eq!(describe_user_agent(chrome), "Chrome on Linux");
+        assert_eq!(describe_user_agent(&format!("{chrome} Edg/140.0")), "Edge on Linux");
         let iphone =
             "Mozilla/5.0 (iPhone; CPU iPhone OS 18_0 like Mac OS X) AppleWebKit/605.1.15 Version/18.0 Safari/604.1";
-        assert_eq!(browser_words(iphone), "Safari on iPhone");
-        assert_eq!(browser_words("Mozilla/5.0 (Macintosh; rv:130.0) Gecko/20100101 Firefox/130.0"), "Firefox");
-        assert_eq!(browser_words("curl/8\n.1"), "curl/8.1");
-        assert_eq!(browser_words(&"x".repeat(500)).len(), WORDS_MAX);
+        assert_eq!(describe_user_agent(iphone), "Safari on iPhone");
+        assert_eq!(describe_user_agent("Mozilla/5.0 (Macintosh; rv:130.0) Gecko/20100101 Firefox/130.0"), "Firefox");
+        assert_eq!(describe_user_agent("curl/8\n.1"), "curl/8.1");
+        assert_eq!(describe_user_agent(&"x".repeat(500)).len(), MAX_USER_AGENT_CHARS);
     }
 }

@@ -1,7 +1,7 @@
 //! Password hashing and rules. Hashing runs off the async workers, with two slots for unauthenticated clients and two
 //! for others (19 MiB each). An unknown user costs the same as a known one.
 
-use super::{common, login_limiter::Turn};
+use super::{common_passwords, login_limiter::LoginSlot};
 use crate::error::CoreError;
 use argon2::{
     Algorithm, Argon2, Params, PasswordHash, PasswordHasher, PasswordVerifier, Version,
@@ -20,22 +20,26 @@ const PASSES: u32 = 2;
 #[derive(Debug)]
 pub(crate) struct Passwords {
     slots: Arc<Semaphore>,
-    for_strangers: Arc<Semaphore>,
-    nobody: OnceCell<String>,
+    unauthenticated_slots: Arc<Semaphore>,
+    dummy_hash: OnceCell<String>,
 }
 
 impl Default for Passwords {
     fn default() -> Self {
-        let [slots, for_strangers] = [2, 2].map(|slots| Arc::new(Semaphore::new(slots)));
-        Self { slots, for_strangers, nobody: OnceCell::new() }
+        let [slots, unauthenticated_slots] = [2, 2].map(|slots| Arc::new(Semaphore::new(slots)));
+        Self { slots, unauthenticated_slots, dummy_hash: OnceCell::new() }
     }
 }
 
 impl Passwords {
     /// The PHC string of a new password.
-    pub(crate) async fn hash(&self, password: &SecretString, turn: Option<Turn>) -> Result<String, CoreError> {
+    pub(crate) async fn hash(
+        &self,
+        password: &SecretString,
+        login_slot: Option<LoginSlot>,
+    ) -> Result<String, CoreError> {
         let password = password.clone();
-        self.work(turn, move || {
+        self.run_blocking(login_slot, move || {
             let salt = SaltString::generate(&mut OsRng);
             argon2()?
                 .hash_password(password.expose_secret().as_bytes(), &salt)
@@ -50,33 +54,33 @@ impl Passwords {
         &self,
         stored: Option<&str>,
         password: &SecretString,
-        turn: Option<Turn>,
+        login_slot: Option<LoginSlot>,
     ) -> Result<bool, CoreError> {
-        let hash_nobody = async || self.hash(&SecretString::from("nobody has this one"), None).await;
-        let nobody = self.nobody.get_or_try_init(hash_nobody).await?;
-        let known = stored.is_some();
-        let phc = stored.unwrap_or(nobody).to_owned();
+        let create_dummy_hash = async || self.hash(&SecretString::from("nobody has this one"), None).await;
+        let dummy_hash = self.dummy_hash.get_or_try_init(create_dummy_hash).await?;
+        let has_hash = stored.is_some();
+        let phc = stored.unwrap_or(dummy_hash).to_owned();
         let password = password.clone();
-        self.work(turn, move || {
+        self.run_blocking(login_slot, move || {
             let parsed = PasswordHash::new(&phc)
                 .map_err(|error| CoreError::internal(format!("cannot parse the stored password hash: {error}")))?;
-            let right = argon2()?.verify_password(password.expose_secret().as_bytes(), &parsed).is_ok();
-            Ok(right && known)
+            let is_correct = argon2()?.verify_password(password.expose_secret().as_bytes(), &parsed).is_ok();
+            Ok(is_correct && has_hash)
         })
         .await
     }
 
-    async fn work<T: Send + 'static>(
+    async fn run_blocking<T: Send + 'static>(
         &self,
-        turn: Option<Turn>,
+        login_slot: Option<LoginSlot>,
         work: impl FnOnce() -> Result<T, CoreError> + Send + 'static,
     ) -> Result<T, CoreError> {
-        let slots = Arc::clone(if turn.is_some() { &self.for_strangers } else { &self.slots });
+        let slots = Arc::clone(if login_slot.is_some() { &self.unauthenticated_slots } else { &self.slots });
         let slot = slots.acquire_owned().await;
         let slot = slot.map_err(|error| CoreError::caused("password hashing has been shut down", error))?;
         let work = move || {
             // Both are held until it is done: whoever hangs up has not made room for the next one.
-            let (_turn, _slot) = (turn, slot);
+            let (_login_slot, _slot) = (login_slot, slot);
             work()
         };
         tokio::task::spawn_blocking(work)
@@ -98,8 +102,8 @@ fn argon2() -> Result<Argon2<'static>, CoreError> {
 pub(crate) fn check_new(name: &str, password: &SecretString) -> Result<(), CoreError> {
     let password = password.expose_secret();
     check_password_length(password)
-        .and_then(|()| common::check(name, password))
-        .map_err(|why| Problem::field("password", why).into())
+        .and_then(|()| common_passwords::check(name, password))
+        .map_err(|reason| Problem::field("password", reason).into())
 }
 
 #[cfg(test)]
@@ -107,7 +111,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_hash_says_how_it_was_made_and_verifies() {
+    async fn hash_includes_its_parameters_and_verifies() {
         let passwords = Passwords::default();
         let secret = SecretString::from("correct horse battery");
         let phc = passwords.hash(&secret, None).await.expect("hash");
@@ -117,13 +121,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_can_log_in_with_the_password_of_nobody() {
+    async fn dummy_password_never_verifies() {
         let passwords = Passwords::default();
         assert!(!passwords.verify(None, &SecretString::from("nobody has this one"), None).await.expect("verify"));
     }
 
     #[test]
-    fn short_and_common_ones_are_refused_at_their_field() {
+    fn rejects_short_and_common_passwords() {
         for bad in ["short", "password1234", "correct-anna-horse"] {
             let error = check_new("anna", &SecretString::from(bad)).expect_err(bad);
             assert!(matches!(error, CoreError::Problem(p) if p.message_for("password").is_some()), "{bad}");

@@ -1,7 +1,7 @@
 //! Lifts a user's login rate limit for ten minutes from the command line. The running console reads this from the
 //! database.
 
-use super::{throttle::Tries, user_in};
+use super::{load_user, throttle::Attempt};
 use crate::{
     audit::AuditDraft,
     auth::Auth,
@@ -12,12 +12,12 @@ use quorate_domain::{Timestamp, UserId};
 use std::collections::BTreeMap;
 
 /// The setting that says for whom, and since when.
-const OPENED: &str = "opened_logins";
+const UNLOCKS_SETTING: &str = "opened_logins";
 /// How long: time to log in once.
-const OPEN_MILLIS: i64 = 10 * 60 * 1000;
+const UNLOCK_MILLIS: i64 = 10 * 60 * 1000;
 
 /// Since when the door is open, by user.
-type Opened = BTreeMap<UserId, Timestamp>;
+type Unlocks = BTreeMap<UserId, Timestamp>;
 
 impl Auth {
     /// Lets a user log in who would have to wait because of what others tried, for ten minutes from now on.
@@ -27,11 +27,11 @@ impl Auth {
     pub async fn unlock_user(&self, permit: &Permit<act::ManageUsers>, user: &UserId) -> Result<(), CoreError> {
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
-        let row = user_in(&mut tx, user).await?;
-        let mut opened: Opened = tx.setting(OPENED).await?.unwrap_or_default();
-        opened.retain(|_, at| is_open(*at, now));
-        opened.insert(user.clone(), now);
-        tx.set_setting(OPENED, &opened).await?;
+        let row = load_user(&mut tx, user).await?;
+        let mut unlocks: Unlocks = tx.setting(UNLOCKS_SETTING).await?.unwrap_or_default();
+        unlocks.retain(|_, at| is_unlock_active(*at, now));
+        unlocks.insert(user.clone(), now);
+        tx.set_setting(UNLOCKS_SETTING, &unlocks).await?;
         AuditDraft::by(permit.actor(), "user.unlock", &row.name).write(&mut tx, now).await?;
         tx.commit().await?;
         Ok(())
@@ -41,19 +41,25 @@ impl Auth {
     ///
     /// # Errors
     /// `Throttled`.
-    pub(crate) async fn begin_try_of(&self, tries: Tries<'_>, user: Option<&UserId>) -> Result<(), CoreError> {
-        let Err(wait) = self.begin_try(tries) else { return Ok(()) };
-        let opened: Opened = self.store.setting(OPENED).await?.unwrap_or_default();
-        let at = user.and_then(|user| opened.get(user)).filter(|at| is_open(**at, self.clock.now()));
-        match (at, tries) {
-            (None, _) => Err(wait),
-            (Some(at), Tries::Codes { .. }) if self.login.throttle.forgive(tries, *at) => self.begin_try(tries),
-            (Some(_), Tries::Codes { .. }) => Err(wait),
+    pub(crate) async fn count_attempt_for_user(
+        &self,
+        attempt: Attempt<'_>,
+        user: Option<&UserId>,
+    ) -> Result<(), CoreError> {
+        let Err(throttled) = self.count_attempt(attempt) else { return Ok(()) };
+        let unlocks: Unlocks = self.store.setting(UNLOCKS_SETTING).await?.unwrap_or_default();
+        let at = user.and_then(|user| unlocks.get(user)).filter(|at| is_unlock_active(**at, self.clock.now()));
+        match (at, attempt) {
+            (None, _) => Err(throttled),
+            (Some(at), Attempt::Code { .. }) if self.login.throttle.reset_before(attempt, *at) => {
+                self.count_attempt(attempt)
+            }
+            (Some(_), Attempt::Code { .. }) => Err(throttled),
             (Some(_), _) => Ok(()),
         }
     }
 }
 
-fn is_open(since: Timestamp, now: Timestamp) -> bool {
-    now < since.plus_millis(OPEN_MILLIS)
+fn is_unlock_active(since: Timestamp, now: Timestamp) -> bool {
+    now < since.plus_millis(UNLOCK_MILLIS)
 }

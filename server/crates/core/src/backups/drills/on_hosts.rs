@@ -1,9 +1,9 @@
 //! Restore drills on a host. Files that an interrupted drill left are recorded, and removed when the host is reachable
 //! again or before its next drill.
 
-use super::Found;
+use super::RestoredContent;
 use crate::{
-    backups::{Backups, temporary_etcd::Lifeless},
+    backups::{Backups, temporary_etcd::TempEtcdFailure},
     error::{CoreError, chain},
     jobs::Jobs,
     permit::{Act, Permit},
@@ -16,46 +16,46 @@ use quorate_domain::{
 };
 use quorate_etcd::content;
 use quorate_remote::releases;
-use quorate_throwaway::{HostRoom, HostThrowaway, Programs, Room};
+use quorate_temp_etcd::{HostScratchDir, HostTempEtcd, ReleaseArchive, ScratchDir};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// How often hosts are asked again on which something was left.
-const SWEEP_EVERY: Duration = Duration::from_secs(30);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a drill may take on a host besides its bytes, and how many of them a second are expected at least of network and disk.
-const LEAST: Duration = Duration::from_secs(15 * 60);
-const BYTES_A_SECOND: u64 = 2 << 20;
+const BASE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const MIN_BYTES_PER_SECOND: u64 = 2 << 20;
 
 /// What a drill on a host came to: none if it was cancelled.
-pub(super) struct There {
-    pub(super) found: Option<Result<Found, Lifeless>>,
+pub(super) struct HostDrillOutcome {
+    pub(super) result: Option<Result<RestoredContent, TempEtcdFailure>>,
     /// Something of it may still be there.
-    pub(super) left: bool,
+    pub(super) has_leftovers: bool,
 }
 
-impl There {
-    fn nothing_begun(problem: Option<String>) -> Self {
-        Self { found: problem.map(|why| Err(why.into())), left: false }
+impl HostDrillOutcome {
+    fn not_started(problem: Option<String>) -> Self {
+        Self { result: problem.map(|reason| Err(reason.into())), has_leftovers: false }
     }
 }
 
 /// A host that can take a drill.
-pub(super) struct Fit {
-    room: HostRoom,
+pub(super) struct DrillHost {
+    scratch_dir: HostScratchDir,
     arch: Arch,
 }
 
 /// How long all of it may take.
-fn limit(bytes: u64) -> Duration {
-    LEAST + Duration::from_secs(bytes / BYTES_A_SECOND)
+fn drill_timeout(bytes: u64) -> Duration {
+    BASE_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND)
 }
 
 impl Backups {
     pub(crate) fn start_drill_cleanup_job(&self, jobs: &Jobs) {
-        jobs.every("drill_cleanup", SWEEP_EVERY, self, |service| async move {
-            let left = service.left_on_hosts().await?;
-            Ok(join_all(left.keys().map(|host| service.sweep_host(host))).await)
+        jobs.every("drill_cleanup", CLEANUP_INTERVAL, self, |service| async move {
+            let leftovers = service.leftover_drills_by_host().await?;
+            Ok(join_all(leftovers.keys().map(|host| service.clean_up_drill_host(host))).await)
         });
     }
 
@@ -74,14 +74,16 @@ impl Backups {
         let Some(row) = self.store.host(host).await? else {
             return Err(Problem::field(field, "Host not found").into());
         };
-        let own = cluster.is_some() && row.cluster.as_ref() == cluster;
+        let hosts_member = cluster.is_some() && row.cluster.as_ref() == cluster;
         let actor = permit.actor();
-        if !own && !actor.rights.allows(A::ACTION, &Scope::Global) {
-            let least = A::ACTION.least_role();
-            let why =
-                format!("{} hosts no member of this cluster: a drill on it requires the global {least} role", row.name);
-            self.audit.record_denial(actor, "snapshot.drill", &row.name, &why).await;
-            return Err(Problem::new(ProblemKind::Forbidden, why).into());
+        if !hosts_member && !actor.rights.allows(A::ACTION, &Scope::Global) {
+            let min_role = A::ACTION.min_role();
+            let reason = format!(
+                "{} hosts no member of this cluster: a drill on it requires the global {min_role} role",
+                row.name
+            );
+            self.audit.record_denial(actor, "snapshot.drill", &row.name, &reason).await;
+            return Err(Problem::new(ProblemKind::Forbidden, reason).into());
         }
         Ok((row.id, row.name))
     }
@@ -90,134 +92,150 @@ impl Backups {
     ///
     /// # Errors
     /// Why not, in words.
-    pub(super) async fn fit_for_drill(&self, host: &HostId, drill: &DrillId, bytes: u64) -> Result<Fit, String> {
+    pub(super) async fn check_drill_host(
+        &self,
+        host: &HostId,
+        drill: &DrillId,
+        bytes: u64,
+    ) -> Result<DrillHost, String> {
         let row = self.store.host(host).await.map_err(|error| chain(&error))?;
         let row = row.ok_or("The selected host is no longer registered")?;
         if row.operation.is_some() {
             return Err(format!("An operation is in progress on {}: wait for it to finish", row.name));
         }
-        let reached = self.hosts.connected(host).await;
-        let reached = reached
-            .map_err(|why| format!("{} is unreachable: {}", row.name, quorate_remote::beside(&row.name, why)))?;
-        let room = HostRoom::of(reached, drill.as_str());
-        let arch = room.look(bytes).await.map_err(|error| error.to_string())?;
-        Ok(Fit { room, arch })
+        let connection = self.hosts.connected(host).await;
+        let connection = connection.map_err(|reason| {
+            format!("{} is unreachable: {}", row.name, quorate_remote::strip_host_prefix(&row.name, reason))
+        })?;
+        let scratch_dir = HostScratchDir::new(connection, drill.as_str());
+        let arch = scratch_dir.inspect(bytes).await.map_err(|error| error.to_string())?;
+        Ok(DrillHost { scratch_dir, arch })
     }
 
     /// Goes through a snapshot on a host, when it is its turn.
-    pub(super) async fn go_through_there(
+    pub(super) async fn run_drill_on_host(
         &self,
         snapshot: &Snapshot,
         drill: &Drill,
         host: &HostId,
         cancel: &CancellationToken,
-    ) -> There {
-        let turn = self.throwaways.turn.clone();
-        let Some(turn) = cancel.run_until_cancelled(turn.acquire_owned()).await else {
-            return There::nothing_begun(None);
+    ) -> HostDrillOutcome {
+        let slot = self.temp_etcds.slot.clone();
+        let Some(slot) = cancel.run_until_cancelled(slot.acquire_owned()).await else {
+            return HostDrillOutcome::not_started(None);
         };
-        let _turn = match turn {
-            Ok(turn) => turn,
-            Err(error) => return There::nothing_begun(Some(error.to_string())),
+        let _slot = match slot {
+            Ok(slot) => slot,
+            Err(error) => return HostDrillOutcome::not_started(Some(error.to_string())),
         };
         // What lies there of another one takes the room of this one.
-        let fit = async {
-            self.sweep_host(host).await;
-            self.fit_for_drill(host, &drill.id, snapshot.bytes.0).await
+        let target = async {
+            self.clean_up_drill_host(host).await;
+            self.check_drill_host(host, &drill.id, snapshot.bytes.0).await
         };
-        let fit = match cancel.run_until_cancelled(fit).await {
-            None => return There::nothing_begun(None),
-            Some(Err(problem)) => return There::nothing_begun(Some(problem)),
-            Some(Ok(fit)) => fit,
+        let target = match cancel.run_until_cancelled(target).await {
+            None => return HostDrillOutcome::not_started(None),
+            Some(Err(problem)) => return HostDrillOutcome::not_started(Some(problem)),
+            Some(Ok(target)) => target,
         };
         // Not given up in the middle: what is not there yet cannot be cleared.
-        let made = fit.room.make().await.map_err(|error| error.to_string());
-        let found = match made {
+        let created = target.scratch_dir.create().await.map_err(|error| error.to_string());
+        let result = match created {
             Err(problem) => Some(Err(problem.into())),
             Ok(()) => {
-                let limit = limit(snapshot.bytes.0);
-                let late = |_| Err(format!("the drill timed out after {} minutes", limit.as_secs() / 60).into());
-                let work = timeout(limit, self.live_there(snapshot, &fit, limit));
-                cancel.run_until_cancelled(work).await.map(|ended| ended.unwrap_or_else(late))
+                let limit = drill_timeout(snapshot.bytes.0);
+                let timed_out = |_| Err(format!("the drill timed out after {} minutes", limit.as_secs() / 60).into());
+                let work = timeout(limit, self.restore_and_read_on_host(snapshot, &target, limit));
+                cancel.run_until_cancelled(work).await.map(|finished| finished.unwrap_or_else(timed_out))
             }
         };
-        let Err(error) = fit.room.clear().await else { return There { found, left: false } };
+        let Err(error) = target.scratch_dir.clean_up().await else {
+            return HostDrillOutcome { result, has_leftovers: false };
+        };
         tracing::warn!(host = drill.host_name, error = %error, "cannot remove the files of a restore drill from a host; will retry");
-        let rest = format!("The drill's files on {} will be removed when the host is reachable", drill.host_name);
-        let more = |lifeless: Lifeless| Lifeless { why: format!("{}. {rest}", lifeless.why), ..lifeless };
-        let found = found.map(|found| found.map_err(more));
-        There { found, left: true }
+        let note = format!("The drill's files on {} will be removed when the host is reachable", drill.host_name);
+        let append_note =
+            |failure: TempEtcdFailure| TempEtcdFailure { reason: format!("{}. {note}", failure.reason), ..failure };
+        let result = result.map(|result| result.map_err(append_note));
+        HostDrillOutcome { result, has_leftovers: true }
     }
 
     /// Restores a snapshot on a host, and reads all of it from here.
-    async fn live_there(&self, snapshot: &Snapshot, fit: &Fit, limit: Duration) -> Result<Found, Lifeless> {
-        let begun = Instant::now();
-        let programs = self.programs_for(snapshot, fit.arch).await?;
-        let here = Room::new(&self.rooms())?;
-        here.holds(snapshot.bytes.0)?;
-        let database = here.database();
+    async fn restore_and_read_on_host(
+        &self,
+        snapshot: &Snapshot,
+        target: &DrillHost,
+        limit: Duration,
+    ) -> Result<RestoredContent, TempEtcdFailure> {
+        let started = Instant::now();
+        let programs = self.host_binaries_for(snapshot, target.arch).await?;
+        let local_dir = ScratchDir::new(&self.temp_etcd_dir())?;
+        local_dir.check_space(snapshot.bytes.0)?;
+        let database = local_dir.database();
         self.fetch_snapshot(&snapshot.id, &database).await?;
-        let (access, sealed) = (self.login_for(snapshot).await?, snapshot.sealed_by_etcd == Some(true));
-        let etcd = HostThrowaway::restore(&fit.room, &database, &programs, sealed, &access, limit);
+        let (access, has_etcd_checksum) =
+            (self.snapshot_credentials(snapshot).await?, snapshot.etcd_checksum_valid == Some(true));
+        let etcd = HostTempEtcd::restore(&target.scratch_dir, &database, &programs, has_etcd_checksum, &access, limit);
         let etcd = etcd.await?;
-        let recovered = begun.elapsed();
+        let recovery_time = started.elapsed();
         // It lies there now.
-        if let Err(error) = here.clear().await {
+        if let Err(error) = local_dir.clean_up().await {
             tracing::warn!(error = %error, "cannot remove the local copy of a snapshot after uploading it to a host");
         }
         let read = content(etcd.client(), Some(etcd.revision())).await;
-        let at = read.map_err(|error| format!("the snapshot was restored, but its keys could not be read: {error}"))?;
-        Ok(Found { at, recovered })
+        let content_at =
+            read.map_err(|error| format!("the snapshot was restored, but its keys could not be read: {error}"))?;
+        Ok(RestoredContent { content_at, recovery_time })
     }
 
     /// The release that wrote the snapshot, for a host; where nobody knows which that was, the newest that can be had.
-    async fn programs_for(&self, snapshot: &Snapshot, arch: Arch) -> Result<Programs, String> {
+    async fn host_binaries_for(&self, snapshot: &Snapshot, arch: Arch) -> Result<ReleaseArchive, String> {
         let (base, cache) = (&self.config.etcd_download_url, self.config.release_cache());
         let version = self.release_for(snapshot.version, arch).await;
         match releases::fetch_release(base, version, arch, &cache, &mut |_| {}).await {
-            Ok(release) => Ok(Programs { version, release }),
+            Ok(release) => Ok(ReleaseArchive { version, release }),
             Err(error) => Err(format!("cannot download etcd {version} to the console: {error}")),
         }
     }
 
-    async fn left_on_hosts(&self) -> Result<BTreeMap<HostId, Vec<DrillId>>, CoreError> {
-        let mut all: BTreeMap<HostId, Vec<DrillId>> = BTreeMap::new();
-        for drill in self.store.drills_left().await? {
+    async fn leftover_drills_by_host(&self) -> Result<BTreeMap<HostId, Vec<DrillId>>, CoreError> {
+        let mut by_host: BTreeMap<HostId, Vec<DrillId>> = BTreeMap::new();
+        for drill in self.store.drills_with_leftovers().await? {
             if let Some(host) = drill.host {
-                all.entry(host).or_default().push(drill.id);
+                by_host.entry(host).or_default().push(drill.id);
             }
         }
-        Ok(all)
+        Ok(by_host)
     }
 
     /// Removes what drills that have ended left on a host, if it is reached.
-    async fn sweep_host(&self, host: &HostId) {
-        if let Err(why) = self.try_sweep_host(host).await {
-            tracing::debug!(%host, why, "cannot remove the files of earlier restore drills from a host; will retry");
+    async fn clean_up_drill_host(&self, host: &HostId) {
+        if let Err(reason) = self.try_clean_up_drill_host(host).await {
+            tracing::debug!(%host, why = reason, "cannot remove the files of earlier restore drills from a host; will retry");
         }
     }
 
-    async fn try_sweep_host(&self, host: &HostId) -> Result<(), String> {
-        let words = |error: CoreError| chain(&error);
-        let left = self.left_on_hosts().await.map_err(words)?.remove(host).unwrap_or_default();
-        if left.is_empty() {
+    async fn try_clean_up_drill_host(&self, host: &HostId) -> Result<(), String> {
+        let to_message = |error: CoreError| chain(&error);
+        let leftovers = self.leftover_drills_by_host().await.map_err(to_message)?.remove(host).unwrap_or_default();
+        if leftovers.is_empty() {
             return Ok(());
         }
-        let reached = self.hosts.connected(host).await?;
-        for id in left {
-            HostRoom::of(reached.clone(), id.as_str()).clear().await.map_err(|error| error.to_string())?;
-            self.left_nothing(&id).await.map_err(words)?;
+        let connection = self.hosts.connected(host).await?;
+        for id in leftovers {
+            HostScratchDir::new(connection.clone(), id.as_str()).clean_up().await.map_err(|error| error.to_string())?;
+            self.mark_drill_cleaned_up(&id).await.map_err(to_message)?;
             tracing::info!(%host, drill = %id, "removed the files of a restore drill from a host");
         }
         Ok(())
     }
 
-    async fn left_nothing(&self, id: &DrillId) -> Result<(), CoreError> {
+    async fn mark_drill_cleaned_up(&self, id: &DrillId) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        tx.drill_left_nothing(id).await?;
+        tx.mark_drill_cleaned_up(id).await?;
         tx.commit().await?;
         if let Some(drill) = self.store.drill(id).await? {
-            self.tell_drill(&drill).await;
+            self.publish_drill(&drill).await;
         }
         Ok(())
     }
@@ -228,8 +246,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_larger_database_may_take_longer_but_not_for_ever() {
-        assert_eq!(limit(0), LEAST);
-        assert_eq!(limit(8 << 30), LEAST + Duration::from_secs(4096));
+    fn drill_timeout_grows_with_the_snapshot_size() {
+        assert_eq!(drill_timeout(0), BASE_TIMEOUT);
+        assert_eq!(drill_timeout(8 << 30), BASE_TIMEOUT + Duration::from_secs(4096));
     }
 }

@@ -31,7 +31,7 @@ impl Backups {
     /// Path and text of each file, without the variables that can hold passwords.
     async fn files_of(&self, member: &ClusterMemberRecord) -> Result<Vec<(String, String)>, String> {
         let id = member.host.as_ref().ok_or("no host is registered for this member")?;
-        member.layout.steerable()?;
+        member.layout.check_controllable()?;
         let host = self.hosts.connected(id).await?;
         let config = MemberConfig::read(&host, &member.layout.unit).await?;
         Ok(config.files().iter().map(|file| (file.path.clone(), config.portable_text(file))).collect())

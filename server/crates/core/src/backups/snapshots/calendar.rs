@@ -15,96 +15,104 @@ use quorate_domain::{
 use sha2::{Digest, Sha256};
 
 /// Nobody wants to begin later than that.
-const JITTER_MAX_SECONDS: u32 = 24 * 3600;
+const MAX_JITTER_SECONDS: u32 = 24 * 3600;
 
 /// What is wrong with a schedule, field by field.
-pub(super) fn problems(given: &NewSchedule) -> Vec<FieldError> {
-    let mut lines = vec![("cron", given.cron.as_str())];
-    if !given.drill_cron.trim().is_empty() {
-        lines.push(("drill_cron", &given.drill_cron));
+pub(super) fn validate_schedule(settings: &NewSchedule) -> Vec<FieldError> {
+    let mut expressions = vec![("cron", settings.cron.as_str())];
+    if !settings.drill_cron.trim().is_empty() {
+        expressions.push(("drill_cron", &settings.drill_cron));
     }
-    let mut wrong = wrong(&lines, &given.time_zone);
-    if given.jitter_seconds > JITTER_MAX_SECONDS {
-        let message = format!("Enter at most {JITTER_MAX_SECONDS} seconds (one day)");
-        wrong.push(FieldError { field: "jitter_seconds".into(), message });
+    let mut errors = validate_expressions(&expressions, &settings.time_zone);
+    if settings.jitter_seconds > MAX_JITTER_SECONDS {
+        let message = format!("Enter at most {MAX_JITTER_SECONDS} seconds (one day)");
+        errors.push(FieldError { field: "jitter_seconds".into(), message });
     }
-    wrong
+    errors
 }
 
 /// What is wrong with one line, whose field is called `cron`, in a time zone.
-pub(crate) fn line_problems(cron: &str, time_zone: &str) -> Vec<FieldError> {
-    wrong(&[("cron", cron)], time_zone)
+pub(crate) fn validate_cron(cron: &str, time_zone: &str) -> Vec<FieldError> {
+    validate_expressions(&[("cron", cron)], time_zone)
 }
 
 /// What is wrong with lines, each with the name of its field, in a time zone.
-fn wrong(lines: &[(&str, &str)], time_zone: &str) -> Vec<FieldError> {
-    let mut wrong = Vec::new();
-    let mut at = |field: &str, message: String| wrong.push(FieldError { field: field.into(), message });
-    let zone = zone(time_zone);
+fn validate_expressions(expressions: &[(&str, &str)], time_zone: &str) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    let mut add_error = |field: &str, message: String| errors.push(FieldError { field: field.into(), message });
+    let zone = parse_zone(time_zone);
     if zone.is_none() {
-        at("time_zone", "Enter a time zone name, such as Europe/Berlin or UTC".into());
+        add_error("time_zone", "Enter a time zone name, such as Europe/Berlin or UTC".into());
     }
-    for (field, line) in lines {
-        match (line_of(line), zone) {
-            (None, _) => at(
+    for (field, expression) in expressions {
+        match (parse_cron(expression), zone) {
+            (None, _) => add_error(
                 field,
                 "Enter minute, hour, day of month, month and day of week, such as '0 */6 * * *' for every six \
                  hours"
                     .into(),
             ),
-            (Some(line), Some(zone)) if after(&line, zone, Timestamp(0)).is_none() => {
-                at(field, "This cron expression never matches a date".into());
+            (Some(expression), Some(zone)) if occurrence_after(&expression, zone, Timestamp(0)).is_none() => {
+                add_error(field, "This cron expression never matches a date".into());
             }
             _ => {}
         }
     }
-    wrong
+    errors
 }
 
 /// When a line in a zone (see [`problems`]) comes true for the first time after `now`; none if never, or for a line that is none.
-pub(crate) fn next(cron: &str, time_zone: &str, now: Timestamp) -> Option<Timestamp> {
-    after(&line_of(cron)?, zone(time_zone)?, now)
+pub(crate) fn next_occurrence(cron: &str, time_zone: &str, now: Timestamp) -> Option<Timestamp> {
+    occurrence_after(&parse_cron(cron)?, parse_zone(time_zone)?, now)
 }
 
 /// The first `many` moments after `now` at which a line comes true; `Err` says what is wrong, field by field.
-pub(super) fn runs(cron: &str, time_zone: &str, now: Timestamp, many: usize) -> Result<Vec<NextRun>, Vec<FieldError>> {
-    let wrong = wrong(&[("cron", cron)], time_zone);
-    let (Some(line), Some(zone), true) = (line_of(cron), zone(time_zone), wrong.is_empty()) else { return Err(wrong) };
-    let next = std::iter::successors(after(&line, zone, now), |at| after(&line, zone, *at));
-    Ok(next.take(many).map(|at| NextRun { at, local: local(at, zone) }).collect())
+pub(super) fn next_runs(
+    cron: &str,
+    time_zone: &str,
+    now: Timestamp,
+    count: usize,
+) -> Result<Vec<NextRun>, Vec<FieldError>> {
+    let errors = validate_expressions(&[("cron", cron)], time_zone);
+    let (Some(expression), Some(zone), true) = (parse_cron(cron), parse_zone(time_zone), errors.is_empty()) else {
+        return Err(errors);
+    };
+    let next =
+        std::iter::successors(occurrence_after(&expression, zone, now), |at| occurrence_after(&expression, zone, *at));
+    Ok(next.take(count).map(|at| NextRun { at, local: format_local(at, zone) }).collect())
 }
 
 /// A moment by the clocks of a zone.
-fn local(at: Timestamp, zone: Tz) -> String {
+fn format_local(at: Timestamp, zone: Tz) -> String {
     let at = DateTime::<Utc>::from_timestamp_millis(at.0).map(|at| at.with_timezone(&zone));
     at.map_or_else(String::new, |at| at.format("%a %-d %b %Y %H:%M %Z").to_string())
 }
 
 /// When a schedule's run that is due at `due` begins.
 pub(super) fn with_jitter(schedule: &Schedule, due: Timestamp) -> Timestamp {
-    due.plus_millis(jitter_millis(&schedule.id, schedule.given.jitter_seconds, due))
+    due.plus_millis(jitter_millis(&schedule.id, schedule.settings.jitter_seconds, due))
 }
 
-fn jitter_millis(id: &ScheduleId, most_seconds: u32, due: Timestamp) -> i64 {
+fn jitter_millis(id: &ScheduleId, max_seconds: u32, due: Timestamp) -> i64 {
     let digest = Sha256::digest(format!("{id} {}", due.0));
-    let mut word = [0; 8];
-    word.iter_mut().zip(digest).for_each(|(to, from)| *to = from);
-    let most = u64::from(most_seconds) * 1000;
-    i64::try_from(u64::from_be_bytes(word) % (most + 1)).unwrap_or_default()
+    let mut bytes = [0; 8];
+    bytes.iter_mut().zip(digest).for_each(|(to, from)| *to = from);
+    let max_millis = u64::from(max_seconds) * 1000;
+    i64::try_from(u64::from_be_bytes(bytes) % (max_millis + 1)).unwrap_or_default()
 }
 
-fn zone(name: &str) -> Option<Tz> {
+fn parse_zone(name: &str) -> Option<Tz> {
     name.trim().parse().ok()
 }
 
-fn line_of(line: &str) -> Option<Cron> {
+fn parse_cron(expression: &str) -> Option<Cron> {
     let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
-    parser.parse(line.trim()).ok()
+    parser.parse(expression.trim()).ok()
 }
 
-fn after(line: &Cron, zone: Tz, now: Timestamp) -> Option<Timestamp> {
+fn occurrence_after(expression: &Cron, zone: Tz, now: Timestamp) -> Option<Timestamp> {
     let now: DateTime<Tz> = DateTime::<Utc>::from_timestamp_millis(now.0)?.with_timezone(&zone);
-    let next = line.find_next_occurrence(&now, false).ok()?;
+    let next = expression.find_next_occurrence(&now, false).ok()?;
     Some(Timestamp(next.timestamp_millis()))
 }
 
@@ -119,17 +127,17 @@ mod tests {
     }
 
     /// The next so many, in UTC.
-    fn run(cron: &str, zone: &str, from: &str, many: usize) -> Vec<String> {
+    fn occurrences(cron: &str, zone: &str, from: &str, count: usize) -> Vec<String> {
         let mut now = at(from);
-        let mut all = Vec::new();
-        for _ in 0..many {
-            now = next(cron, zone, now).expect("a next one");
-            all.push(now.to_rfc3339());
+        let mut times = Vec::new();
+        for _ in 0..count {
+            now = next_occurrence(cron, zone, now).expect("a next one");
+            times.push(now.to_rfc3339());
         }
-        all
+        times
     }
 
-    fn given(cron: &str, time_zone: &str) -> NewSchedule {
+    fn new_schedule(cron: &str, time_zone: &str) -> NewSchedule {
         NewSchedule {
             vault: VaultId::from_random([1; 10]),
             cron: cron.into(),
@@ -143,62 +151,63 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_read_in_its_time_zone() {
-        assert_eq!(run("0 6 * * *", "UTC", "2026-07-01T07:00:00Z", 1), ["2026-07-02T06:00:00Z"]);
-        assert_eq!(run("0 6 * * *", "Europe/Berlin", "2026-07-01T07:00:00Z", 1), ["2026-07-02T04:00:00Z"]);
+    fn evaluates_cron_in_its_time_zone() {
+        assert_eq!(occurrences("0 6 * * *", "UTC", "2026-07-01T07:00:00Z", 1), ["2026-07-02T06:00:00Z"]);
+        assert_eq!(occurrences("0 6 * * *", "Europe/Berlin", "2026-07-01T07:00:00Z", 1), ["2026-07-02T04:00:00Z"]);
         assert_eq!(
-            run("30 5 * * MON", "Asia/Kolkata", "2026-11-23T00:00:00Z", 2),
+            occurrences("30 5 * * MON", "Asia/Kolkata", "2026-11-23T00:00:00Z", 2),
             ["2026-11-30T00:00:00Z", "2026-12-07T00:00:00Z"]
         );
     }
 
     #[test]
-    fn what_falls_into_the_hour_that_is_left_out_runs_right_after_it() {
+    fn run_in_a_skipped_dst_hour_starts_right_after_it() {
         // Berlin goes from 02:00 to 03:00 on 2026-03-29, which is 01:00 UTC.
-        let days = run("30 2 * * *", "Europe/Berlin", "2026-03-28T00:00:00Z", 3);
+        let days = occurrences("30 2 * * *", "Europe/Berlin", "2026-03-28T00:00:00Z", 3);
         assert_eq!(days, ["2026-03-28T01:30:00Z", "2026-03-29T01:00:00Z", "2026-03-30T00:30:00Z"]);
-        let hours = run("0 * * * *", "Europe/Berlin", "2026-03-28T23:30:00Z", 3);
+        let hours = occurrences("0 * * * *", "Europe/Berlin", "2026-03-28T23:30:00Z", 3);
         assert_eq!(hours, ["2026-03-29T00:00:00Z", "2026-03-29T01:00:00Z", "2026-03-29T02:00:00Z"]);
     }
 
     #[test]
-    fn what_would_begin_twice_begins_once_and_every_hour_stays_every_hour() {
+    fn repeated_dst_hour_runs_daily_jobs_once_and_hourly_jobs_twice() {
         // Berlin goes from 03:00 back to 02:00 on 2026-10-25, which is 01:00 UTC.
-        let days = run("30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z", 2);
+        let days = occurrences("30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z", 2);
         assert_eq!(days, ["2026-10-25T00:30:00Z", "2026-10-26T01:30:00Z"]);
-        let hours = run("30 * * * *", "Europe/Berlin", "2026-10-24T23:45:00Z", 3);
+        let hours = occurrences("30 * * * *", "Europe/Berlin", "2026-10-24T23:45:00Z", 3);
         assert_eq!(hours, ["2026-10-25T00:30:00Z", "2026-10-25T01:30:00Z", "2026-10-25T02:30:00Z"]);
     }
 
     #[test]
-    fn what_cannot_be_right_is_told_at_its_field() {
-        let fields = |given: &NewSchedule| problems(given).into_iter().map(|e| e.field).collect::<Vec<_>>();
-        assert_eq!(fields(&given("0 */6 * * *", "Europe/Berlin")), Vec::<String>::new());
+    fn reports_invalid_schedule_fields() {
+        let fields =
+            |settings: &NewSchedule| validate_schedule(settings).into_iter().map(|e| e.field).collect::<Vec<_>>();
+        assert_eq!(fields(&new_schedule("0 */6 * * *", "Europe/Berlin")), Vec::<String>::new());
         for cron in ["", "hourly", "0 0 0 * * *", "61 * * * *", "0 0 31 2 *"] {
-            assert_eq!(fields(&given(cron, "UTC")), ["cron"], "{cron}");
+            assert_eq!(fields(&new_schedule(cron, "UTC")), ["cron"], "{cron}");
         }
-        assert_eq!(fields(&given("0 0 * * *", "Berlin")), ["time_zone"]);
-        let drills = NewSchedule { drill_cron: "sometimes".into(), ..given("0 0 * * *", "UTC") };
+        assert_eq!(fields(&new_schedule("0 0 * * *", "Berlin")), ["time_zone"]);
+        let drills = NewSchedule { drill_cron: "sometimes".into(), ..new_schedule("0 0 * * *", "UTC") };
         assert_eq!(fields(&drills), ["drill_cron"]);
-        let late = NewSchedule { jitter_seconds: 90_000, ..given("0 0 * * *", "UTC") };
-        assert_eq!(fields(&late), ["jitter_seconds"]);
+        let excessive_jitter = NewSchedule { jitter_seconds: 90_000, ..new_schedule("0 0 * * *", "UTC") };
+        assert_eq!(fields(&excessive_jitter), ["jitter_seconds"]);
     }
 
     #[test]
-    fn the_next_runs_are_told_by_the_clocks_of_their_zone() {
+    fn next_runs_are_formatted_in_the_schedule_time_zone() {
         let now = at("2026-10-24T12:00:00Z");
-        let told = runs("0 6 * * *", "Europe/Berlin", now, 2).expect("runs");
+        let upcoming = next_runs("0 6 * * *", "Europe/Berlin", now, 2).expect("runs");
         // Clocks go back in the night between the two.
-        let local: Vec<&str> = told.iter().map(|run| run.local.as_str()).collect();
+        let local: Vec<&str> = upcoming.iter().map(|run| run.local.as_str()).collect();
         assert_eq!(local, ["Sun 25 Oct 2026 06:00 CET", "Mon 26 Oct 2026 06:00 CET"]);
-        assert_eq!(told[0].at, at("2026-10-25T05:00:00Z"));
-        let wrong = runs("nonsense", "Mars/Olympus", now, 2).expect_err("nonsense");
-        assert_eq!(wrong.iter().map(|error| error.field.as_str()).collect::<Vec<_>>(), ["time_zone", "cron"]);
+        assert_eq!(upcoming[0].at, at("2026-10-25T05:00:00Z"));
+        let errors = next_runs("nonsense", "Mars/Olympus", now, 2).expect_err("nonsense");
+        assert_eq!(errors.iter().map(|error| error.field.as_str()).collect::<Vec<_>>(), ["time_zone", "cron"]);
     }
 
     proptest! {
         #[test]
-        fn jitter_stays_within_its_bound_and_is_the_same_each_time(
+        fn jitter_is_bounded_and_deterministic(
             id in proptest::array::uniform10(any::<u8>()), seconds in 0_u32..10_000, due in 0_i64..4_000_000_000_000,
         ) {
             let id = ScheduleId::from_random(id);

@@ -1,7 +1,7 @@
 //! Reads snapshots for downloads and restores. A missing or altered file marks the snapshot as failed. A download is
 //! audited once, even if it uses range requests.
 
-use super::{Reading, locked};
+use super::{SnapshotReadGuard, locked};
 use crate::{
     audit::AuditDraft,
     backups::{Backups, storage::vault_problem},
@@ -10,19 +10,19 @@ use crate::{
 };
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
+use quorate_backup_storage::{Vault as Storage, VaultError, names};
 use quorate_domain::{
     Problem, ProblemKind, SnapshotId,
-    snapshots::{Bundle, Manifest, Snapshot},
+    snapshots::{Manifest, Snapshot, SnapshotBundle},
 };
-use quorate_vault::{Vault as Place, VaultError, names};
 use std::{ops::Range, path::Path, sync::Arc};
 
 /// For so long a later part of a download belongs to it.
-const ONE_DOWNLOAD_MILLIS: i64 = 24 * 3600 * 1000;
+const DOWNLOAD_WINDOW_MILLIS: i64 = 24 * 3600 * 1000;
 
 /// What of a file is wanted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum DownloadRange {
     /// All of it.
     All,
     /// These bytes; the end is not one of them.
@@ -32,12 +32,12 @@ pub enum Wanted {
 /// A snapshot that somebody may download. Nothing was read yet.
 pub struct Download {
     service: Backups,
-    place: Place,
+    storage: Storage,
     snapshot: Snapshot,
     bytes: u64,
     label: String,
     draft: AuditDraft,
-    reading: Arc<Reading>,
+    reading: Arc<SnapshotReadGuard>,
 }
 
 impl Download {
@@ -52,7 +52,7 @@ impl Download {
     }
 
     /// What it is called as long as its bytes are the same: the database's SHA-256.
-    pub fn tag(&self) -> String {
+    pub fn etag(&self) -> String {
         let kind = if self.snapshot.encrypted { ".age" } else { "" };
         format!("\"{}{kind}\"", self.snapshot.sha256)
     }
@@ -61,15 +61,18 @@ impl Download {
     ///
     /// # Errors
     /// The vault does not answer, or the file is gone.
-    pub async fn read(self, wanted: Wanted) -> Result<BoxStream<'static, Result<Bytes, VaultError>>, CoreError> {
-        let Self { service, place, snapshot, label, draft, reading, .. } = self;
-        let begins = !matches!(&wanted, Wanted::Part(range) if range.start > 0);
-        service.tell_download(label, &snapshot.id, begins, draft).await?;
-        let range = match wanted {
-            Wanted::All => None,
-            Wanted::Part(range) => Some(range),
+    pub async fn read(
+        self,
+        requested: DownloadRange,
+    ) -> Result<BoxStream<'static, Result<Bytes, VaultError>>, CoreError> {
+        let Self { service, storage, snapshot, label, draft, reading, .. } = self;
+        let is_first_part = !matches!(&requested, DownloadRange::Part(range) if range.start > 0);
+        service.audit_download(label, &snapshot.id, is_first_part, draft).await?;
+        let range = match requested {
+            DownloadRange::All => None,
+            DownloadRange::Part(range) => Some(range),
         };
-        match place.read(&snapshot.name, range).await {
+        match storage.read(&snapshot.name, range).await {
             Ok(read) => Ok(read
                 .stream
                 .map(move |chunk| {
@@ -77,7 +80,7 @@ impl Download {
                     chunk
                 })
                 .boxed()),
-            Err(error) => Err(service.not_as_it_was(&snapshot, &place, error).await),
+            Err(error) => Err(service.handle_read_error(&snapshot, &storage, error).await),
         }
     }
 }
@@ -95,20 +98,20 @@ impl Backups {
         self.snapshot_for(permit, id).await?;
         // First said, then looked: whoever deletes it looks the other way round.
         let reading = self.hold_snapshot(id)?;
-        let (snapshot, place) = self.good_file(id).await?;
-        let bytes = match place.size(&snapshot.name).await {
+        let (snapshot, storage) = self.open_good_snapshot(id).await?;
+        let bytes = match storage.size(&snapshot.name).await {
             Ok(bytes) => bytes,
-            Err(error) => return Err(self.not_as_it_was(&snapshot, &place, error).await),
+            Err(error) => return Err(self.handle_read_error(&snapshot, &storage, error).await),
         };
         if !snapshot.encrypted && bytes != snapshot.bytes.0 {
-            let what = format!("the file has {bytes} bytes, expected {}", snapshot.bytes);
-            let error = VaultError::Corrupt { name: snapshot.name.clone(), what };
-            return Err(self.not_as_it_was(&snapshot, &place, error).await);
+            let detail = format!("the file has {bytes} bytes, expected {}", snapshot.bytes);
+            let error = VaultError::Corrupt { name: snapshot.name.clone(), reason: detail };
+            return Err(self.handle_read_error(&snapshot, &storage, error).await);
         }
         let actor = permit.actor();
         let label = format!("{} {}", actor.label(), actor.source);
         let draft = AuditDraft::by(actor, "snapshot.download", &snapshot.name);
-        Ok(Download { service: self.clone(), place, snapshot, bytes, label, draft, reading })
+        Ok(Download { service: self.clone(), storage, snapshot, bytes, label, draft, reading })
     }
 
     /// A good snapshot in a file of the console's machine: decrypted, its digest right. A second call for the same file finds it there;
@@ -122,12 +125,12 @@ impl Backups {
         if tokio::fs::try_exists(to).await.unwrap_or_default() {
             return Ok(());
         }
-        let words = |error: CoreError| Problem::from(error).title;
-        let _reading = self.hold_snapshot(id).map_err(words)?;
-        let (snapshot, place) = self.good_file(id).await.map_err(words)?;
-        match place.fetch(&snapshot.name, &snapshot.sha256, to).await {
+        let to_message = |error: CoreError| Problem::from(error).title;
+        let _reading = self.hold_snapshot(id).map_err(to_message)?;
+        let (snapshot, storage) = self.open_good_snapshot(id).await.map_err(to_message)?;
+        match storage.fetch(&snapshot.name, &snapshot.sha256, to).await {
             Ok(_) => Ok(()),
-            Err(error) => Err(words(self.not_as_it_was(&snapshot, &place, error).await)),
+            Err(error) => Err(to_message(self.handle_read_error(&snapshot, &storage, error).await)),
         }
     }
 
@@ -139,15 +142,15 @@ impl Backups {
         &self,
         permit: &Permit<act::ReadSnapshots>,
         id: &SnapshotId,
-    ) -> Result<Bundle, CoreError> {
+    ) -> Result<SnapshotBundle, CoreError> {
         self.snapshot_for(permit, id).await?;
-        let (snapshot, place) = self.good_file(id).await?;
+        let (snapshot, storage) = self.open_good_snapshot(id).await?;
         self.audit.record(AuditDraft::by(permit.actor(), "snapshot.bundle", &snapshot.name)).await?;
         let manifest: Option<Manifest> =
-            place.get_json(&names::manifest(&snapshot.name)).await.map_err(vault_problem)?;
+            storage.get_json(&names::manifest(&snapshot.name)).await.map_err(vault_problem)?;
         let name = manifest.as_ref().and_then(|manifest| manifest.configurations.clone());
         let read = match &name {
-            Some(name) => place.get_json(name).await,
+            Some(name) => storage.get_json(name).await,
             None => Ok(None),
         };
         let (members, problem) = match (read, name) {
@@ -156,64 +159,68 @@ impl Backups {
             (Ok(None), None) => (Vec::new(), String::new()),
             (Err(error), _) => (Vec::new(), error.to_string()),
         };
-        Ok(Bundle { manifest, members, problem })
+        Ok(SnapshotBundle { manifest, members, problem })
     }
 
-    async fn good_file(&self, id: &SnapshotId) -> Result<(Snapshot, Place), CoreError> {
+    async fn open_good_snapshot(&self, id: &SnapshotId) -> Result<(Snapshot, Storage), CoreError> {
         let snapshot = self.snapshot_row(id).await?;
         if !snapshot.is_good() {
             let problem = Problem::new(ProblemKind::Conflict, format!("{} is incomplete or has failed", snapshot.name));
             return Err(problem.with_detail(snapshot.problem).into());
         }
-        let place = self.place(&self.vault_row(&snapshot.vault).await?).await?;
-        Ok((snapshot, place))
+        let storage = self.open_storage(&self.vault_row(&snapshot.vault).await?).await?;
+        Ok((snapshot, storage))
     }
 
-    async fn tell_download(
+    async fn audit_download(
         &self,
-        who: String,
+        client: String,
         id: &SnapshotId,
-        begins: bool,
+        is_first_part: bool,
         draft: AuditDraft,
     ) -> Result<(), CoreError> {
         let now = self.clock.now();
-        let known = {
-            let mut told = locked(&self.snapshots.told);
-            told.retain(|_, at| now.since(*at) < ONE_DOWNLOAD_MILLIS.unsigned_abs());
-            told.insert((who, id.clone()), now).is_some()
+        let already_audited = {
+            let mut downloads = locked(&self.snapshots.audited_downloads);
+            downloads.retain(|_, at| now.since(*at) < DOWNLOAD_WINDOW_MILLIS.unsigned_abs());
+            downloads.insert((client, id.clone()), now).is_some()
         };
-        if begins || !known { self.audit.record(draft).await } else { Ok(()) }
+        if is_first_part || !already_audited { self.audit.record(draft).await } else { Ok(()) }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::a_console;
+    use crate::testing::test_console;
     use futures::stream;
-    use quorate_domain::{Timestamp, snapshots::Origin, wide::Wide};
-    use quorate_vault::Shape;
+    use quorate_backup_storage::ContentKind;
+    use quorate_domain::{Timestamp, json_u64::JsonU64, snapshots::SnapshotOrigin};
     use std::convert::Infallible;
 
     #[tokio::test]
-    async fn what_was_fetched_once_is_there_for_every_host_whatever_becomes_of_the_vault() {
-        let (dir, console) = a_console().await;
+    async fn fetch_snapshot_reuses_the_local_file() {
+        let (dir, console) = test_console().await;
         let store = &console.store;
-        console.bring_up().await.expect("up");
+        console.start().await.expect("up");
         let vault = console.backups.default_vault().await.expect("a vault");
-        let place = console.backups.place(&vault).await.expect("its place");
-        let by = ("ada".to_owned(), Origin::Asked);
-        let row = console.backups.blank_snapshot(&vault.vault, "demo".into(), Timestamp(0), by).await.expect("a row");
+        let storage = console.backups.open_storage(&vault).await.expect("its place");
+        let started_by = ("ada".to_owned(), SnapshotOrigin::Manual);
+        let row = console
+            .backups
+            .new_snapshot_record(&vault.vault, "demo".into(), Timestamp(0), started_by)
+            .await
+            .expect("a row");
         let bytes = stream::iter([Ok::<_, Infallible>(Bytes::from_static(b"a database"))]);
-        let written = place.put(&row.name, Shape::Other, None, bytes).await.expect("written");
-        let good = Snapshot { bytes: Wide(written.bytes), sha256: written.sha256, ..row };
+        let written = storage.put(&row.name, ContentKind::Other, None, bytes).await.expect("written");
+        let good = Snapshot { bytes: JsonU64(written.bytes), sha256: written.sha256, ..row };
         let mut tx = store.begin().await.expect("begins");
         tx.insert_snapshot(&good).await.expect("a row");
-        tx.end_snapshot(&good).await.expect("good");
+        tx.finish_snapshot(&good).await.expect("good");
         tx.commit().await.expect("commits");
         let to = dir.path().join("on-its-way.db");
         console.backups.fetch_snapshot(&good.id, &to).await.expect("fetched");
-        place.delete(&good.name).await.expect("gone");
+        storage.delete(&good.name).await.expect("gone");
         console.backups.fetch_snapshot(&good.id, &to).await.expect("it is there");
         assert_eq!(std::fs::read(&to).expect("the file"), b"a database");
         std::fs::remove_file(&to).expect("removed");

@@ -10,31 +10,31 @@ use std::{
 
 /// What a running console knows of them.
 #[derive(Default)]
-pub(super) struct Readers(Mutex<Told>);
+pub(super) struct Readers(Mutex<ReaderState>);
 
 #[derive(Default)]
-struct Told {
+struct ReaderState {
     reading: BTreeMap<SnapshotId, usize>,
-    leaving: BTreeSet<SnapshotId>,
+    deleting: BTreeSet<SnapshotId>,
 }
 
 impl Readers {
     /// One more reads it; false if it is about to go.
-    fn read(&self, id: &SnapshotId) -> bool {
-        let mut told = locked(&self.0);
-        let stays = !told.leaving.contains(id);
-        if stays {
-            *told.reading.entry(id.clone()).or_default() += 1;
+    fn start_read(&self, id: &SnapshotId) -> bool {
+        let mut state = locked(&self.0);
+        let is_available = !state.deleting.contains(id);
+        if is_available {
+            *state.reading.entry(id.clone()).or_default() += 1;
         }
-        stays
+        is_available
     }
 
-    fn read_to_its_end(&self, id: &SnapshotId) {
-        let mut told = locked(&self.0);
-        if let Some(many) = told.reading.get_mut(id) {
-            *many = many.saturating_sub(1);
-            if *many == 0 {
-                told.reading.remove(id);
+    fn end_read(&self, id: &SnapshotId) {
+        let mut state = locked(&self.0);
+        if let Some(count) = state.reading.get_mut(id) {
+            *count = count.saturating_sub(1);
+            if *count == 0 {
+                state.reading.remove(id);
             }
         }
     }
@@ -43,40 +43,40 @@ impl Readers {
     ///
     /// # Errors
     /// Why not.
-    fn leave(&self, id: &SnapshotId, though_read: bool) -> Result<(), &'static str> {
-        let mut told = locked(&self.0);
-        if !though_read && told.reading.contains_key(id) {
+    fn start_delete(&self, id: &SnapshotId, allow_readers: bool) -> Result<(), &'static str> {
+        let mut state = locked(&self.0);
+        if !allow_readers && state.reading.contains_key(id) {
             return Err("is being read");
         }
-        if told.leaving.insert(id.clone()) { Ok(()) } else { Err("is being deleted") }
+        if state.deleting.insert(id.clone()) { Ok(()) } else { Err("is being deleted") }
     }
 
-    fn left(&self, id: &SnapshotId) {
-        locked(&self.0).leaving.remove(id);
+    fn end_delete(&self, id: &SnapshotId) {
+        locked(&self.0).deleting.remove(id);
     }
 }
 
 /// While it lives, somebody reads a snapshot.
-pub(crate) struct Reading {
+pub(crate) struct SnapshotReadGuard {
     service: Backups,
     id: SnapshotId,
 }
 
-impl Drop for Reading {
+impl Drop for SnapshotReadGuard {
     fn drop(&mut self) {
-        self.service.snapshots.readers.read_to_its_end(&self.id);
+        self.service.snapshots.readers.end_read(&self.id);
     }
 }
 
 /// While it lives, nobody begins to read a snapshot.
-pub(crate) struct Leaving {
+pub(crate) struct SnapshotDeleteGuard {
     service: Backups,
     id: SnapshotId,
 }
 
-impl Drop for Leaving {
+impl Drop for SnapshotDeleteGuard {
     fn drop(&mut self) {
-        self.service.snapshots.readers.left(&self.id);
+        self.service.snapshots.readers.end_delete(&self.id);
     }
 }
 
@@ -85,23 +85,27 @@ impl Backups {
     ///
     /// # Errors
     /// `Conflict` when it is about to go.
-    pub(crate) fn hold_snapshot(&self, id: &SnapshotId) -> Result<Arc<Reading>, CoreError> {
-        if !self.snapshots.readers.read(id) {
+    pub(crate) fn hold_snapshot(&self, id: &SnapshotId) -> Result<Arc<SnapshotReadGuard>, CoreError> {
+        if !self.snapshots.readers.start_read(id) {
             return Err(CoreError::conflict("The snapshot is being deleted"));
         }
-        Ok(Arc::new(Reading { service: self.clone(), id: id.clone() }))
+        Ok(Arc::new(SnapshotReadGuard { service: self.clone(), id: id.clone() }))
     }
 
     /// Marks one as about to go, until the answer is dropped.
     ///
     /// # Errors
     /// `Conflict` while somebody deletes it, or reads it unless `though_read`.
-    pub(super) fn leave(&self, row: &Snapshot, though_read: bool) -> Result<Leaving, CoreError> {
-        self.snapshots.readers.leave(&row.id, though_read).map_err(|why| {
-            Problem::new(ProblemKind::Conflict, format!("{} {why}", row.name))
+    pub(super) fn lock_for_deletion(
+        &self,
+        row: &Snapshot,
+        allow_readers: bool,
+    ) -> Result<SnapshotDeleteGuard, CoreError> {
+        self.snapshots.readers.start_delete(&row.id, allow_readers).map_err(|reason| {
+            Problem::new(ProblemKind::Conflict, format!("{} {reason}", row.name))
                 .with_detail("Wait for downloads, drills, restores and deletions of this snapshot to finish.")
         })?;
-        Ok(Leaving { service: self.clone(), id: row.id.clone() })
+        Ok(SnapshotDeleteGuard { service: self.clone(), id: row.id.clone() })
     }
 }
 
@@ -110,18 +114,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_a_reader_and_a_deleter_whoever_comes_second_is_refused() {
+    fn readers_and_deletions_exclude_each_other() {
         let (readers, id) = (Readers::default(), SnapshotId::from_random([1; 10]));
-        assert!(readers.read(&id) && readers.read(&id));
-        readers.read_to_its_end(&id);
-        assert_eq!(readers.leave(&id, false), Err("is being read"));
-        assert_eq!(readers.leave(&id, true), Ok(()), "a local file is read to its end");
-        assert!(!readers.read(&id), "nobody comes any more");
-        assert_eq!(readers.leave(&id, true), Err("is being deleted"));
-        readers.read_to_its_end(&id);
-        readers.left(&id);
-        assert_eq!(readers.leave(&id, false), Ok(()));
-        readers.left(&id);
-        assert!(readers.read(&id), "a deletion that came to nothing");
+        assert!(readers.start_read(&id) && readers.start_read(&id));
+        readers.end_read(&id);
+        assert_eq!(readers.start_delete(&id, false), Err("is being read"));
+        assert_eq!(readers.start_delete(&id, true), Ok(()), "a local file is read to its end");
+        assert!(!readers.start_read(&id), "nobody comes any more");
+        assert_eq!(readers.start_delete(&id, true), Err("is being deleted"));
+        readers.end_read(&id);
+        readers.end_delete(&id);
+        assert_eq!(readers.start_delete(&id, false), Ok(()));
+        readers.end_delete(&id);
+        assert!(readers.start_read(&id), "a deletion that came to nothing");
     }
 }

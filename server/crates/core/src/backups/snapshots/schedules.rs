@@ -3,10 +3,10 @@
 
 use super::{
     calendar, locked,
-    take::{NotBegun, Order, Run},
+    take::{ScheduledRun, SnapshotRequest, SnapshotStartError},
 };
 use crate::{
-    audit::{AuditDraft, CONSOLE},
+    audit::{AuditDraft, CONSOLE_ACTOR},
     backups::Backups,
     error::{CoreError, chain},
     jobs::Jobs,
@@ -15,19 +15,26 @@ use crate::{
 use quorate_domain::{
     Problem, ScheduleId, SnapshotId, Timestamp,
     cluster::ClusterRecord,
-    snapshots::{Kept, NewSchedule, NextRun, Origin, Retention, Schedule, Snapshot, SnapshotState},
+    snapshots::{
+        NewSchedule, NextRun, Retention, RetentionCandidate, Schedule, Snapshot, SnapshotOrigin, SnapshotState,
+    },
 };
 use std::time::Duration;
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// So long a run waits for somebody to ask: a console that has just begun to look, an election, a cluster that is restarted.
-const NOBODY_MILLIS: u64 = 10 * 60_000;
+const MAX_MEMBER_WAIT_MILLIS: u64 = 10 * 60_000;
 /// How many of the next runs are told to whoever makes a schedule.
-const RUNS_TOLD: usize = 3;
+const PREVIEW_RUNS: usize = 3;
 
 impl Backups {
     pub(crate) fn start_snapshot_schedule_job(&self, jobs: &Jobs) {
-        jobs.every("snapshot_schedule", LOOK_EVERY, self, |service| async move { service.begin_due_snapshots().await });
+        jobs.every(
+            "snapshot_schedule",
+            POLL_INTERVAL,
+            self,
+            |service| async move { service.start_due_snapshots().await },
+        );
     }
 
     /// The schedules of the permit's cluster, oldest first.
@@ -48,8 +55,8 @@ impl Backups {
         cron: &str,
         time_zone: &str,
     ) -> Result<Vec<NextRun>, CoreError> {
-        let runs = calendar::runs(cron, time_zone, self.clock.now(), RUNS_TOLD);
-        runs.map_err(|wrong| Problem::invalid(wrong).into())
+        let runs = calendar::next_runs(cron, time_zone, self.clock.now(), PREVIEW_RUNS);
+        runs.map_err(|errors| Problem::invalid(errors).into())
     }
 
     /// Makes a schedule for the permit's cluster.
@@ -59,25 +66,25 @@ impl Backups {
     pub async fn create_schedule(
         &self,
         permit: &Permit<act::ManageSnapshots>,
-        given: NewSchedule,
+        settings: NewSchedule,
     ) -> Result<Schedule, CoreError> {
         let record = self.clusters.record_of(permit.cluster()?).await?;
-        self.check_schedule(permit, None, &given).await?;
+        self.check_schedule(permit, None, &settings).await?;
         let now = self.clock.now();
         let schedule = Schedule {
             id: ScheduleId::from_random(self.random()),
             cluster: record.id,
-            next_at: next_run(&given, now),
-            next_drill_at: next_drill(&given, now),
-            given,
+            next_at: next_run(&settings, now),
+            next_drill_at: next_drill(&settings, now),
+            settings,
             at: now,
             last_at: None,
-            drills_off: false,
+            drills_disabled: false,
         };
         let mut tx = self.store.begin().await?;
         tx.insert_schedule(&schedule).await?;
         let draft = AuditDraft::by(permit.actor(), "schedule.create", &record.name);
-        draft.detail(&words(&schedule.given)).write(&mut tx, now).await?;
+        draft.detail(&describe_schedule(&schedule.settings)).write(&mut tx, now).await?;
         tx.commit().await?;
         self.schedule_of(permit, &schedule.id).await
     }
@@ -90,18 +97,18 @@ impl Backups {
         &self,
         permit: &Permit<act::ManageSnapshots>,
         id: &ScheduleId,
-        given: NewSchedule,
+        settings: NewSchedule,
     ) -> Result<Schedule, CoreError> {
         let record = self.clusters.record_of(permit.cluster()?).await?;
         let old = self.schedule_of(permit, id).await?;
-        self.check_schedule(permit, Some(&old.given), &given).await?;
+        self.check_schedule(permit, Some(&old.settings), &settings).await?;
         let now = self.clock.now();
-        let (next_at, next_drill_at) = (next_run(&given, now), next_drill(&given, now));
-        let schedule = Schedule { given, next_at, next_drill_at, ..old };
+        let (next_at, next_drill_at) = (next_run(&settings, now), next_drill(&settings, now));
+        let schedule = Schedule { settings, next_at, next_drill_at, ..old };
         let mut tx = self.store.begin().await?;
         tx.update_schedule(&schedule).await?;
         let draft = AuditDraft::by(permit.actor(), "schedule.edit", &record.name);
-        draft.detail(&words(&schedule.given)).write(&mut tx, now).await?;
+        draft.detail(&describe_schedule(&schedule.settings)).write(&mut tx, now).await?;
         tx.commit().await?;
         let (service, id, stop) = (self.clone(), schedule.id.clone(), self.stop.clone());
         // A store may take its time to delete.
@@ -127,15 +134,15 @@ impl Backups {
         let mut tx = self.store.begin().await?;
         tx.delete_schedule(id).await?;
         let draft = AuditDraft::by(permit.actor(), "schedule.delete", &record.name);
-        draft.detail(&words(&old.given)).write(&mut tx, self.clock.now()).await?;
+        draft.detail(&describe_schedule(&old.settings)).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
         Ok(())
     }
 
     /// The daily schedule that an install can request, with its audit entry. The caller stores both with the cluster.
     pub(crate) async fn daily_schedule(&self, cluster: &ClusterRecord) -> Result<(Schedule, AuditDraft), CoreError> {
-        let given = NewSchedule {
-            vault: self.sound_vault().await?.vault.id,
+        let settings = NewSchedule {
+            vault: self.healthy_vault().await?.vault.id,
             cron: "0 2 * * *".into(),
             time_zone: "UTC".into(),
             jitter_seconds: 0,
@@ -144,24 +151,24 @@ impl Backups {
             drill_host: None,
             enabled: true,
         };
-        let draft = AuditDraft::by_console("schedule.create", &cluster.name).detail(&words(&given));
+        let draft = AuditDraft::by_console("schedule.create", &cluster.name).detail(&describe_schedule(&settings));
         let schedule = Schedule {
             id: ScheduleId::from_random(self.random()),
             cluster: cluster.id.clone(),
-            next_at: next_run(&given, cluster.created_at),
+            next_at: next_run(&settings, cluster.created_at),
             next_drill_at: None,
-            given,
+            settings,
             at: cluster.created_at,
             last_at: None,
-            drills_off: false,
+            drills_disabled: false,
         };
         Ok((schedule, draft))
     }
 
     async fn schedule_of(&self, permit: &Permit<act::ManageSnapshots>, id: &ScheduleId) -> Result<Schedule, CoreError> {
         let cluster = permit.cluster()?;
-        let found = self.store.schedule(id).await?.filter(|schedule| schedule.cluster == *cluster);
-        found.ok_or_else(|| CoreError::not_found("schedule", id))
+        let schedule = self.store.schedule(id).await?.filter(|schedule| schedule.cluster == *cluster);
+        schedule.ok_or_else(|| CoreError::not_found("schedule", id))
     }
 
     /// `before`: what it was given so far. Who changes something else may leave a host that somebody with more rights chose.
@@ -169,27 +176,27 @@ impl Backups {
         &self,
         permit: &Permit<act::ManageSnapshots>,
         before: Option<&NewSchedule>,
-        given: &NewSchedule,
+        settings: &NewSchedule,
     ) -> Result<(), CoreError> {
-        let wrong = calendar::problems(given);
-        if !wrong.is_empty() {
-            return Err(Problem::invalid(wrong).into());
+        let errors = calendar::validate_schedule(settings);
+        if !errors.is_empty() {
+            return Err(Problem::invalid(errors).into());
         }
-        if self.store.vault(&given.vault).await?.is_none() {
+        if self.store.vault(&settings.vault).await?.is_none() {
             return Err(Problem::field("vault", "Backup storage not found").into());
         }
-        let chosen = given.drill_host.as_ref();
+        let chosen = settings.drill_host.as_ref();
         if let Some(host) = chosen.filter(|_| before.is_none_or(|before| before.drill_host.as_ref() != chosen)) {
             self.drill_host_for(permit, Some(permit.cluster()?), host, "drill_host").await?;
         }
         Ok(())
     }
 
-    async fn begin_due_snapshots(&self) -> Result<(), CoreError> {
+    async fn start_due_snapshots(&self) -> Result<(), CoreError> {
         let now = self.clock.now();
         for schedule in self.store.schedules().await? {
             if let Some(due) = schedule.next_at.filter(|due| calendar::with_jitter(&schedule, *due) <= now)
-                && let Err(error) = self.begin_due(&schedule, due, now).await
+                && let Err(error) = self.start_scheduled_run(&schedule, due, now).await
             {
                 tracing::warn!(schedule = %schedule.id, error = chain(&error), "cannot start a scheduled snapshot");
             }
@@ -197,55 +204,62 @@ impl Backups {
         Ok(())
     }
 
-    async fn begin_due(&self, schedule: &Schedule, due: Timestamp, now: Timestamp) -> Result<(), CoreError> {
+    async fn start_scheduled_run(&self, schedule: &Schedule, due: Timestamp, now: Timestamp) -> Result<(), CoreError> {
         // All runs that were missed are this one: the next is in the future.
-        let run = Run { schedule: schedule.id.clone(), due, next: next_run(&schedule.given, now) };
-        let vault = self.vault_row(&schedule.given.vault).await?;
-        let (cluster, origin) = (schedule.cluster.clone(), Origin::Schedule { schedule: schedule.id.clone() });
-        let order = Order { cluster, vault, origin, actor: CONSOLE.into(), member: None, run: Some(run.clone()) };
+        let run = ScheduledRun { schedule: schedule.id.clone(), due, next: next_run(&schedule.settings, now) };
+        let vault = self.vault_row(&schedule.settings.vault).await?;
+        let (cluster, origin) = (schedule.cluster.clone(), SnapshotOrigin::Schedule { schedule: schedule.id.clone() });
+        let request = SnapshotRequest {
+            cluster,
+            vault,
+            origin,
+            actor: CONSOLE_ACTOR.into(),
+            member: None,
+            run: Some(run.clone()),
+        };
         let draft = |name: &str| AuditDraft::by_console("snapshot.take", name);
-        let error = match self.begin_snapshot(order, draft).await {
-            Err(NotBegun::Nobody(_)) if self.may_wait(&run, now)? => return Ok(()),
-            Err(NotBegun::Nobody(error) | NotBegun::Cannot(error)) => error,
-            Ok(_) | Err(NotBegun::Busy(_)) => {
-                locked(&self.snapshots.waiting).remove(&run.schedule);
+        let error = match self.start_snapshot(request, draft).await {
+            Err(SnapshotStartError::Unavailable(_)) if self.may_wait(&run, now)? => return Ok(()),
+            Err(SnapshotStartError::Unavailable(error) | SnapshotStartError::Failed(error)) => error,
+            Ok(_) | Err(SnapshotStartError::Busy(_)) => {
+                locked(&self.snapshots.waiting_runs).remove(&run.schedule);
                 return Ok(());
             }
         };
-        self.keep_failed_run(schedule, &run, now, Problem::from(error).title).await?;
-        locked(&self.snapshots.waiting).remove(&run.schedule);
+        self.record_failed_run(schedule, &run, now, Problem::from(error).title).await?;
+        locked(&self.snapshots.waiting_runs).remove(&run.schedule);
         Ok(())
     }
 
     /// Whether a run that finds nobody to ask is tried again. It counts from its first try: one that was missed may be days old.
-    fn may_wait(&self, run: &Run, now: Timestamp) -> Result<bool, CoreError> {
-        let mut waiting = locked(&self.snapshots.waiting);
+    fn may_wait(&self, run: &ScheduledRun, now: Timestamp) -> Result<bool, CoreError> {
+        let mut waiting = locked(&self.snapshots.waiting_runs);
         let (due, since) = waiting.entry(run.schedule.clone()).or_insert((run.due, now));
         if *due != run.due {
             // The schedule was changed meanwhile: this is another run.
             (*due, *since) = (run.due, now);
         }
-        Ok(now.since(*since) < NOBODY_MILLIS)
+        Ok(now.since(*since) < MAX_MEMBER_WAIT_MILLIS)
     }
 
     /// A run that came to nothing is seen where snapshots are.
-    async fn keep_failed_run(
+    async fn record_failed_run(
         &self,
         schedule: &Schedule,
-        run: &Run,
+        run: &ScheduledRun,
         now: Timestamp,
         problem: String,
     ) -> Result<(), CoreError> {
         let record = self.clusters.record_of(&schedule.cluster).await?;
-        let vault = self.vault_row(&schedule.given.vault).await?.vault;
-        let origin = Origin::Schedule { schedule: schedule.id.clone() };
-        let blank = self.blank_snapshot(&vault, record.name, now, (CONSOLE.into(), origin)).await?;
+        let vault = self.vault_row(&schedule.settings.vault).await?.vault;
+        let origin = SnapshotOrigin::Schedule { schedule: schedule.id.clone() };
+        let blank = self.new_snapshot_record(&vault, record.name, now, (CONSOLE_ACTOR.into(), origin)).await?;
         let snapshot = Snapshot { cluster: Some(record.id), state: SnapshotState::Failed, problem, ..blank };
         let mut tx = self.store.begin().await?;
-        tx.begin_schedule(&run.schedule, run.due, now, run.next).await?;
+        tx.start_scheduled_run(&run.schedule, run.due, now, run.next).await?;
         tx.insert_snapshot(&snapshot).await?;
         tx.commit().await?;
-        self.tell_snapshot(&snapshot.id).await?;
+        self.publish_snapshot(&snapshot.id).await?;
         Ok(())
     }
 
@@ -253,57 +267,62 @@ impl Backups {
     /// left where a deletion broke off: its bytes count in no budget any more, and nobody would look for them.
     pub(super) async fn apply_retention(&self, id: &ScheduleId) -> Result<(), CoreError> {
         if let Some(schedule) = self.store.schedule(id).await? {
-            let left = self.store.unfinished_deletions(id).await?;
-            self.retire(&self.not_kept(&schedule, false).await?).await;
-            self.retire(&left).await;
+            let interrupted = self.store.unfinished_deletions(id).await?;
+            self.delete_expired(&self.expired_snapshots(&schedule, false).await?).await;
+            self.delete_expired(&interrupted).await;
         }
         Ok(())
     }
 
     /// Deletes what the rules of a schedule do not keep, because its vault has no room for the next of its snapshots. Where that is not
     /// enough, also what they will not keep beside that one, if then there is room.
-    pub(super) async fn make_room_for(&self, id: &ScheduleId, bytes: u64) -> Result<(), CoreError> {
+    pub(super) async fn free_space_for(&self, id: &ScheduleId, bytes: u64) -> Result<(), CoreError> {
         let Some(schedule) = self.store.schedule(id).await? else { return Ok(()) };
-        self.retire(&self.not_kept(&schedule, false).await?).await;
-        let vault = self.vault_row(&schedule.given.vault).await?.vault;
+        self.delete_expired(&self.expired_snapshots(&schedule, false).await?).await;
+        let vault = self.vault_row(&schedule.settings.vault).await?.vault;
         let Some(budget) = vault.budget else { return Ok(()) };
-        let missing = vault.used.0.saturating_add(bytes).saturating_sub(budget.0);
-        let mut gone = self.not_kept(&schedule, true).await?;
-        gone.retain(|row| row.vault == vault.id);
+        let shortfall = vault.used.0.saturating_add(bytes).saturating_sub(budget.0);
+        let mut expiring = self.expired_snapshots(&schedule, true).await?;
+        expiring.retain(|row| row.vault == vault.id);
         let mut freed = 0;
-        let enough = gone.iter().position(|row| {
+        let last_needed = expiring.iter().position(|row| {
             freed += row.bytes.0;
-            freed >= missing
+            freed >= shortfall
         });
-        if let Some(last) = enough.filter(|_| missing > 0) {
-            self.retire(&gone[..=last]).await;
+        if let Some(last) = last_needed.filter(|_| shortfall > 0) {
+            self.delete_expired(&expiring[..=last]).await;
         }
         Ok(())
     }
 
     /// Good snapshots of a schedule that its rules do not keep, oldest first; `beside_next`: once another one is there. The newest stays
     /// until then.
-    async fn not_kept(&self, schedule: &Schedule, beside_next: bool) -> Result<Vec<Snapshot>, CoreError> {
-        let (mut all, now) = (self.store.good_snapshots_of(&schedule.id).await?, self.clock.now());
-        let next = beside_next.then(|| Kept { id: SnapshotId::from_random(self.random()), at: now, protected: false });
-        let kept = |row: &Snapshot| Kept { id: row.id.clone(), at: row.at, protected: row.protected };
-        let kept: Vec<Kept> = all.iter().map(kept).chain(next).collect();
-        let drops = schedule.given.retention.drops(&kept, now);
+    async fn expired_snapshots(&self, schedule: &Schedule, including_next: bool) -> Result<Vec<Snapshot>, CoreError> {
+        let (mut snapshots, now) = (self.store.good_snapshots_of(&schedule.id).await?, self.clock.now());
+        let next = including_next.then(|| RetentionCandidate {
+            id: SnapshotId::from_random(self.random()),
+            at: now,
+            protected: false,
+        });
+        let to_candidate =
+            |row: &Snapshot| RetentionCandidate { id: row.id.clone(), at: row.at, protected: row.protected };
+        let candidates: Vec<RetentionCandidate> = snapshots.iter().map(to_candidate).chain(next).collect();
+        let expired = schedule.settings.retention.expired(&candidates, now);
         // Whole bytes can be of a database that does not come back: the newest that was gone through stays until a newer one was.
-        let proven = all.iter().find(|row| row.content.is_some());
-        let stay: Vec<SnapshotId> = proven.into_iter().chain(all.first()).map(|row| row.id.clone()).collect();
-        all.retain(|row| drops.contains(&row.id) && !stay.contains(&row.id));
-        all.reverse();
-        Ok(all)
+        let verified = snapshots.iter().find(|row| row.content.is_some());
+        let keep: Vec<SnapshotId> = verified.into_iter().chain(snapshots.first()).map(|row| row.id.clone()).collect();
+        snapshots.retain(|row| expired.contains(&row.id) && !keep.contains(&row.id));
+        snapshots.reverse();
+        Ok(snapshots)
     }
 
-    async fn retire(&self, rows: &[Snapshot]) {
+    async fn delete_expired(&self, rows: &[Snapshot]) {
         for row in rows {
             let draft =
                 AuditDraft::by_console("snapshot.delete", &row.name).detail("expired under the schedule's retention");
             // What broke off is in the trail since it was begun.
             let draft = Some(draft).filter(|_| row.is_good());
-            if let Err(error) = self.drop_snapshot(row, draft).await {
+            if let Err(error) = self.delete_snapshot_and_files(row, draft).await {
                 tracing::info!(
                     snapshot = row.name,
                     error = chain(&error),
@@ -315,17 +334,17 @@ impl Backups {
 }
 
 /// When a schedule next begins after `now`; none while it is off.
-pub(crate) fn next_run(given: &NewSchedule, now: Timestamp) -> Option<Timestamp> {
-    calendar::next(&given.cron, &given.time_zone, now).filter(|_| given.enabled)
+pub(crate) fn next_run(settings: &NewSchedule, now: Timestamp) -> Option<Timestamp> {
+    calendar::next_occurrence(&settings.cron, &settings.time_zone, now).filter(|_| settings.enabled)
 }
 
 /// When the next drill of a schedule is due after `now`; none without drills.
-pub(crate) fn next_drill(given: &NewSchedule, now: Timestamp) -> Option<Timestamp> {
-    calendar::next(&given.drill_cron, &given.time_zone, now).filter(|_| given.enabled)
+pub(crate) fn next_drill(settings: &NewSchedule, now: Timestamp) -> Option<Timestamp> {
+    calendar::next_occurrence(&settings.drill_cron, &settings.time_zone, now).filter(|_| settings.enabled)
 }
 
-fn words(given: &NewSchedule) -> String {
-    let state = if given.enabled { "on" } else { "off" };
-    let drills = given.drill_host.as_ref().map_or_else(String::new, |host| format!(", drills on {host}"));
-    format!("{} in {}, {state}, to {}{drills}", given.cron, given.time_zone, given.vault)
+fn describe_schedule(settings: &NewSchedule) -> String {
+    let state = if settings.enabled { "on" } else { "off" };
+    let drills = settings.drill_host.as_ref().map_or_else(String::new, |host| format!(", drills on {host}"));
+    format!("{} in {}, {state}, to {}{drills}", settings.cron, settings.time_zone, settings.vault)
 }

@@ -3,9 +3,10 @@
 //! this order; whatever goes wrong, the row says it in words and the vault has nothing of it.
 
 use super::{
-    hangs::{BROKE, patience},
-    locked, member, room,
-    stream::{Broken, Source},
+    budget,
+    hung_storage::{TASK_FAILED_MESSAGE, stall_timeout},
+    locked, member,
+    stream::{SnapshotFailure, SnapshotSource},
 };
 use crate::{
     audit::AuditDraft,
@@ -13,16 +14,16 @@ use crate::{
     error::{CoreError, chain},
     permit::{Permit, act},
 };
+use quorate_backup_storage::{Vault as Storage, names};
 use quorate_domain::{
     ClusterId, OperationId, Problem, ProblemKind, ScheduleId, SnapshotId, Timestamp, VaultId,
     cluster::{ClusterRecord, ClusterView, MemberView},
+    json_u64::JsonU64,
     live::LiveMessage,
     operation::OperationKind,
-    snapshots::{Manifest, Origin, Snapshot, SnapshotState},
-    wide::Wide,
+    snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState},
 };
 use quorate_store::{StoreError, VaultRow};
-use quorate_vault::{Vault as Place, names};
 use std::time::Duration;
 use tokio::{
     task::JoinHandle,
@@ -31,68 +32,70 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// How often tabs and the row are told how far one is.
-const TOLD_EVERY: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// How long until the database is asked again that could not be written.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How many members are tried.
-const TRIES: usize = 3;
+const MAX_MEMBERS_TRIED: usize = 3;
 
 /// What is to be taken.
-pub(super) struct Order {
+pub(super) struct SnapshotRequest {
     pub cluster: ClusterId,
     pub vault: VaultRow,
-    pub origin: Origin,
+    pub origin: SnapshotOrigin,
     pub actor: String,
     /// This member, whatever it is like; the best one if none.
     pub member: Option<String>,
     /// The run of a schedule that this is.
-    pub run: Option<Run>,
+    pub run: Option<ScheduledRun>,
 }
 
 /// One run of a schedule.
 #[derive(Clone)]
-pub(super) struct Run {
+pub(super) struct ScheduledRun {
     pub schedule: ScheduleId,
     pub due: Timestamp,
     pub next: Option<Timestamp>,
 }
 
 /// Why none was begun.
-pub(super) enum NotBegun {
+pub(super) enum SnapshotStartError {
     /// Something else has to end first.
     Busy(CoreError),
     /// Nobody can be asked just now: the console has only begun to look, a leader is being elected, or a disk does not answer.
-    Nobody(CoreError),
+    Unavailable(CoreError),
     /// It would not come to anything.
-    Cannot(CoreError),
+    Failed(CoreError),
 }
 
-impl From<NotBegun> for CoreError {
-    fn from(not: NotBegun) -> Self {
-        match not {
-            NotBegun::Busy(error) | NotBegun::Nobody(error) | NotBegun::Cannot(error) => error,
+impl From<SnapshotStartError> for CoreError {
+    fn from(start_error: SnapshotStartError) -> Self {
+        match start_error {
+            SnapshotStartError::Busy(error)
+            | SnapshotStartError::Unavailable(error)
+            | SnapshotStartError::Failed(error) => error,
         }
     }
 }
 
-impl From<CoreError> for NotBegun {
+impl From<CoreError> for SnapshotStartError {
     fn from(error: CoreError) -> Self {
-        Self::Cannot(error)
+        Self::Failed(error)
     }
 }
 
-impl From<StoreError> for NotBegun {
+impl From<StoreError> for SnapshotStartError {
     fn from(error: StoreError) -> Self {
-        Self::Cannot(error.into())
+        Self::Failed(error.into())
     }
 }
 
 /// A snapshot that is being taken.
-struct Job {
+struct SnapshotJob {
     record: ClusterRecord,
     members: Vec<MemberView>,
     vault: VaultRow,
-    place: Place,
+    storage: Storage,
     snapshot: Snapshot,
 }
 
@@ -112,10 +115,10 @@ impl Backups {
             Some(id) => self.vault_row(id).await?,
             None => self.default_vault().await?,
         };
-        let (origin, actor) = (Origin::Asked, permit.actor().label());
-        let order = Order { cluster, vault, origin, actor, member: None, run: None };
+        let (origin, actor) = (SnapshotOrigin::Manual, permit.actor().label());
+        let request = SnapshotRequest { cluster, vault, origin, actor, member: None, run: None };
         let draft = |name: &str| AuditDraft::by(permit.actor(), "snapshot.take", name);
-        Ok(self.begin_snapshot(order, draft).await?.0)
+        Ok(self.start_snapshot(request, draft).await?.0)
     }
 
     /// Ends one that is being taken; its row says so.
@@ -139,32 +142,36 @@ impl Backups {
     /// In words.
     pub(crate) async fn save_snapshot(
         &self,
-        by: &OperationId,
+        operation_id: &OperationId,
         cluster: &ClusterId,
         member: &str,
     ) -> Result<Snapshot, String> {
-        let words = |error: CoreError| Problem::from(error).title;
+        let to_message = |error: CoreError| Problem::from(error).title;
         let mut ended = self.snapshots.ended.subscribe();
         loop {
             ended.borrow_and_update();
-            let found = self.store.snapshot_by_operation(by, member).await.map_err(|e| words(e.into()))?;
-            match found {
-                Some(found) if found.is_good() => return Ok(found),
+            let existing =
+                self.store.snapshot_by_operation(operation_id, member).await.map_err(|e| to_message(e.into()))?;
+            match existing {
+                Some(existing) if existing.is_good() => return Ok(existing),
                 Some(_) => {}
                 None => {
-                    let origin = Origin::Operation { operation: by.clone() };
-                    let vault = self.sound_vault().await.map_err(words)?;
-                    let (cluster, actor, member) = (cluster.clone(), by.to_string(), Some(member.to_owned()));
-                    let order = Order { cluster, vault, origin, actor, member, run: None };
-                    let draft = |name: &str| AuditDraft::by_console("snapshot.take", name).detail(by.as_str());
-                    match self.begin_snapshot(order, draft).await {
+                    let origin = SnapshotOrigin::Operation { operation: operation_id.clone() };
+                    let vault = self.healthy_vault().await.map_err(to_message)?;
+                    let (cluster, actor, member) = (cluster.clone(), operation_id.to_string(), Some(member.to_owned()));
+                    let request = SnapshotRequest { cluster, vault, origin, actor, member, run: None };
+                    let draft =
+                        |name: &str| AuditDraft::by_console("snapshot.take", name).detail(operation_id.as_str());
+                    match self.start_snapshot(request, draft).await {
                         Ok((row, task)) => {
                             let _ = task.await;
-                            let row = self.snapshot_row(&row.id).await.map_err(words)?;
+                            let row = self.snapshot_row(&row.id).await.map_err(to_message)?;
                             return if row.is_good() { Ok(row) } else { Err(row.problem) };
                         }
-                        Err(NotBegun::Nobody(error) | NotBegun::Cannot(error)) => return Err(words(error)),
-                        Err(NotBegun::Busy(_)) => {}
+                        Err(SnapshotStartError::Unavailable(error) | SnapshotStartError::Failed(error)) => {
+                            return Err(to_message(error));
+                        }
+                        Err(SnapshotStartError::Busy(_)) => {}
                     }
                 }
             }
@@ -174,58 +181,64 @@ impl Backups {
     }
 
     /// Claims the cluster, keeps a row and begins; `draft` makes the audit row for a name.
-    pub(super) async fn begin_snapshot(
+    pub(super) async fn start_snapshot(
         &self,
-        mut order: Order,
+        mut request: SnapshotRequest,
         draft: impl FnOnce(&str) -> AuditDraft,
-    ) -> Result<(Snapshot, JoinHandle<()>), NotBegun> {
-        let record = self.clusters.record_of(&order.cluster).await?;
-        if locked(&self.snapshots.untidied).contains(&order.vault.vault.id) {
-            return Err(NotBegun::Nobody(self.untidied(&order.vault.vault)));
+    ) -> Result<(Snapshot, JoinHandle<()>), SnapshotStartError> {
+        let record = self.clusters.record_of(&request.cluster).await?;
+        if locked(&self.snapshots.suspended_vaults).contains(&request.vault.vault.id) {
+            return Err(SnapshotStartError::Unavailable(self.vault_suspended_error(&request.vault.vault)));
         }
-        let view = self.clusters.view_of(&order.cluster).map_err(NotBegun::Nobody)?;
-        self.refuse_beside_restores(&order).await?;
-        let members = members(&view, order.member.as_deref()).map_err(NotBegun::Nobody)?;
+        let view = self.clusters.view_of(&request.cluster).map_err(SnapshotStartError::Unavailable)?;
+        self.ensure_no_restore_running(&request).await?;
+        let members = source_members(&view, request.member.as_deref()).map_err(SnapshotStartError::Unavailable)?;
         let expected = members.first().and_then(|m| m.status.as_ref()).map(|s| s.db_size).unwrap_or_default();
-        if let Some(run) = order.run.as_ref().filter(|_| room::within_budget(&order.vault.vault, expected.0).is_err()) {
-            self.make_room_for(&run.schedule, expected.0).await?;
-            order.vault = self.vault_row(&order.vault.vault.id).await?;
+        if let Some(run) =
+            request.run.as_ref().filter(|_| budget::check_budget(&request.vault.vault, expected.0).is_err())
+        {
+            self.free_space_for(&run.schedule, expected.0).await?;
+            request.vault = self.vault_row(&request.vault.vault.id).await?;
         }
-        room::within_budget(&order.vault.vault, expected.0)?;
-        let place = self.place(&order.vault).await?;
-        let (at, by) = (self.clock.now(), (order.actor.clone(), order.origin.clone()));
-        let blank = self.blank_snapshot(&order.vault.vault, record.name.clone(), at, by).await?;
-        let member = order.member.clone().unwrap_or_default();
+        budget::check_budget(&request.vault.vault, expected.0)?;
+        let storage = self.open_storage(&request.vault).await?;
+        let (at, started_by) = (self.clock.now(), (request.actor.clone(), request.origin.clone()));
+        let blank = self.new_snapshot_record(&request.vault.vault, record.name.clone(), at, started_by).await?;
+        let member = request.member.clone().unwrap_or_default();
         let snapshot = Snapshot { cluster: Some(record.id.clone()), member, expected, ..blank };
         let mut tx = self.store.begin().await?;
         if let Err(error) = tx.insert_snapshot(&snapshot).await {
             let busy = matches!(&error, StoreError::Conflict { field: "", .. });
-            return Err(if busy { NotBegun::Busy(error.into()) } else { NotBegun::Cannot(error.into()) });
+            return Err(if busy {
+                SnapshotStartError::Busy(error.into())
+            } else {
+                SnapshotStartError::Failed(error.into())
+            });
         }
-        if let Some(run) = &order.run {
-            tx.begin_schedule(&run.schedule, run.due, snapshot.at, run.next).await?;
+        if let Some(run) = &request.run {
+            tx.start_scheduled_run(&run.schedule, run.due, snapshot.at, run.next).await?;
         }
-        draft(&snapshot.name).detail(&order.vault.vault.name).write(&mut tx, snapshot.at).await?;
+        draft(&snapshot.name).detail(&request.vault.vault.name).write(&mut tx, snapshot.at).await?;
         tx.commit().await?;
         let cancel = self.stop.child_token();
         locked(&self.snapshots.running).insert(snapshot.id.clone(), cancel.clone());
         self.publish(LiveMessage::Snapshot { snapshot: Box::new(snapshot.clone()) });
-        let job = Job { record, members, vault: order.vault, place, snapshot: snapshot.clone() };
+        let job = SnapshotJob { record, members, vault: request.vault, storage, snapshot: snapshot.clone() };
         let service = self.clone();
-        Ok((snapshot, tokio::spawn(async move { service.see_through(job, cancel).await })))
+        Ok((snapshot, tokio::spawn(async move { service.run_snapshot_job(job, cancel).await })))
     }
 
-    async fn refuse_beside_restores(&self, order: &Order) -> Result<(), NotBegun> {
+    async fn ensure_no_restore_running(&self, request: &SnapshotRequest) -> Result<(), SnapshotStartError> {
         let mut tx = self.store.begin().await?;
-        let working = tx.unfinished_operation_on(&order.cluster).await?;
+        let unfinished = tx.unfinished_operation_on(&request.cluster).await?;
         tx.rollback().await?;
         let blocks = |kind: &str| OperationKind::parse(kind).is_some_and(|kind| kind.traits().blocks_snapshots);
-        let Some(operation) = working.filter(|row| blocks(&row.kind)) else {
+        let Some(operation) = unfinished.filter(|row| blocks(&row.kind)) else {
             return Ok(());
         };
-        match &order.origin {
-            Origin::Operation { operation: by } if *by == operation.id => Ok(()),
-            _ => Err(NotBegun::Busy(
+        match &request.origin {
+            SnapshotOrigin::Operation { operation: operation_id } if *operation_id == operation.id => Ok(()),
+            _ => Err(SnapshotStartError::Busy(
                 Problem::new(ProblemKind::Conflict, format!("Operation {} is restoring the cluster", operation.id))
                     .with_detail(
                         "Snapshots resume when the operation finishes. It takes its own snapshot before making \
@@ -237,18 +250,18 @@ impl Backups {
     }
 
     /// Sees to it that its row says how it ended, even where its vault hangs.
-    async fn see_through(&self, job: Job, cancel: CancellationToken) {
+    async fn run_snapshot_job(&self, job: SnapshotJob, cancel: CancellationToken) {
         let (id, name, vault) = (job.snapshot.id.clone(), job.snapshot.name.clone(), job.vault.vault.clone());
-        let (patience, service, token) = (patience(job.snapshot.expected.0), self.clone(), cancel.clone());
-        let taking = tokio::spawn(async move { service.take_or_clear(job, token).await });
-        let words = self.unless_it_hangs(&id, &vault, patience, taking).await;
+        let (stall_limit, service, token) = (stall_timeout(job.snapshot.expected.0), self.clone(), cancel.clone());
+        let task = tokio::spawn(async move { service.take_or_clean_up(job, token).await });
+        let result = self.wait_unless_stalled(&id, &vault, stall_limit, task).await;
         // What hangs does not go on once its disk answers.
         cancel.cancel();
-        let kept = self.keep_end(&id, words.as_ref().map_err(String::as_str)).await;
+        let stored = self.store_snapshot_result(&id, result.as_ref().map_err(String::as_str)).await;
         locked(&self.snapshots.running).remove(&id);
-        self.snapshots.tell_end();
-        match (kept, words) {
-            (Ok(()), Ok(good)) => self.after_good(&good).await,
+        self.snapshots.notify_ended();
+        match (stored, result) {
+            (Ok(()), Ok(good)) => self.after_success(&good).await,
             (Ok(()), Err(_)) => {}
             // Its row stays as it is; the next start finds it.
             (Err(error), _) => {
@@ -258,147 +271,149 @@ impl Backups {
     }
 
     /// Takes it in a task of its own, so that even a panic ends in words; then nothing of it is left in the vault.
-    async fn take_or_clear(&self, job: Job, cancel: CancellationToken) -> Result<Snapshot, String> {
-        let (id, name, place) = (job.snapshot.id.clone(), job.snapshot.name.clone(), job.place.clone());
+    async fn take_or_clean_up(&self, job: SnapshotJob, cancel: CancellationToken) -> Result<Snapshot, String> {
+        let (id, name, storage) = (job.snapshot.id.clone(), job.snapshot.name.clone(), job.storage.clone());
         let service = self.clone();
-        let taken = tokio::spawn(async move { service.take(job, &cancel).await }).await;
-        let words = match taken {
+        let result = tokio::spawn(async move { service.take(job, &cancel).await }).await;
+        let message = match result {
             Ok(Ok(good)) => return Ok(good),
-            Ok(Err(broken)) => self.words_of(broken),
+            Ok(Err(failure)) => self.failure_message(failure),
             Err(error) => {
                 tracing::error!(snapshot = name, %error, "the snapshot task failed");
-                BROKE.to_owned()
+                TASK_FAILED_MESSAGE.to_owned()
             }
         };
-        if let Err(error) = room::delete_own(&place, &id, &name).await {
+        if let Err(error) = budget::delete_own_files(&storage, &id, &name).await {
             tracing::warn!(snapshot = name, error = chain(&error), "cannot delete the files of a failed snapshot");
         }
-        Err(words)
+        Err(message)
     }
 
     /// Writes how one ended: good, or why not. Again and again while the database cannot be written, because until then it counts as
     /// being taken, and no other one of its cluster begins; until the console stops.
-    async fn keep_end(&self, id: &SnapshotId, end: Result<&Snapshot, &str>) -> Result<(), CoreError> {
-        self.until_written(|| async move {
-            match end {
-                Ok(good) => self.end_good(good).await,
-                Err(words) => self.end_broken(id, words).await,
+    async fn store_snapshot_result(&self, id: &SnapshotId, result: Result<&Snapshot, &str>) -> Result<(), CoreError> {
+        self.retry_write(|| async move {
+            match result {
+                Ok(good) => self.mark_good(good).await,
+                Err(message) => self.mark_failed(id, message).await,
             }
         })
         .await
     }
 
     /// Makes a change until it lands, or is refused, or the console stops.
-    pub(super) async fn until_written<F>(&self, change: impl Fn() -> F) -> Result<(), CoreError>
+    pub(super) async fn retry_write<F>(&self, change: impl Fn() -> F) -> Result<(), CoreError>
     where
         F: Future<Output = Result<(), CoreError>>,
     {
         let stop = self.stop.clone();
         loop {
             match change().await {
-                Err(CoreError::Store(error)) if error.passes() => {
+                Err(CoreError::Store(error)) if error.is_transient() => {
                     tracing::warn!(error = chain(&error), "cannot record the result of a snapshot; will retry");
-                    if stop.run_until_cancelled(sleep(AGAIN)).await.is_none() {
+                    if stop.run_until_cancelled(sleep(RETRY_DELAY)).await.is_none() {
                         return Err(error.into());
                     }
                 }
-                ended => return ended,
+                result => return result,
             }
         }
     }
 
-    async fn take(&self, job: Job, cancel: &CancellationToken) -> Result<Snapshot, Broken> {
-        let because = |error: CoreError| Broken::Because(Problem::from(error).title);
-        let Job { record, members, vault, place, mut snapshot } = job;
-        let source: Source = self.first_to_send(&record, &members, cancel).await?;
-        source.tell(&mut snapshot);
-        self.note_progress(&snapshot).await.map_err(because)?;
-        let there = cancel.run_until_cancelled(self.demand_vault(&vault.vault, &place)).await;
-        there.ok_or(Broken::Cancelled)?.map_err(because)?;
+    async fn take(&self, job: SnapshotJob, cancel: &CancellationToken) -> Result<Snapshot, SnapshotFailure> {
+        let to_failure = |error: CoreError| SnapshotFailure::Failed(Problem::from(error).title);
+        let SnapshotJob { record, members, vault, storage, mut snapshot } = job;
+        let source: SnapshotSource = self.open_snapshot_source(&record, &members, cancel).await?;
+        source.fill_in(&mut snapshot);
+        self.report_progress(&snapshot).await.map_err(to_failure)?;
+        let vault_check = cancel.run_until_cancelled(self.require_vault(&vault.vault, &storage)).await;
+        vault_check.ok_or(SnapshotFailure::Cancelled)?.map_err(to_failure)?;
         // What is there now counts this one by what it will be.
-        let vault = self.vault_row(&vault.vault.id).await.map_err(because)?;
-        room::within_budget(&vault.vault, 0).map_err(because)?;
-        let written = self.pour(source, &place, &mut snapshot, cancel).await?;
-        snapshot.bytes = Wide(written.bytes);
+        let vault = self.vault_row(&vault.vault.id).await.map_err(to_failure)?;
+        budget::check_budget(&vault.vault, 0).map_err(to_failure)?;
+        let written = self.write_snapshot(source, &storage, &mut snapshot, cancel).await?;
+        snapshot.bytes = JsonU64(written.bytes);
         snapshot.sha256 = written.sha256;
-        snapshot.sealed_by_etcd = written.sealed_by_etcd;
+        snapshot.etcd_checksum_valid = written.etcd_checksum_valid;
         snapshot.alarms = written.alarms;
-        snapshot.revision = written.revision.map(Wide);
+        snapshot.revision = written.revision.map(JsonU64);
         // A member that does not tell its version still writes down its line.
-        snapshot.version = snapshot.version.or(written.line);
+        snapshot.version = snapshot.version.or(written.storage_version);
         snapshot.state = SnapshotState::Good;
-        let files = cancel.run_until_cancelled(self.member_files(&record)).await.ok_or(Broken::Cancelled)?;
-        let any = files.iter().any(|member| !member.files.is_empty());
-        let configurations = any.then(|| names::configurations(&snapshot.name));
-        let in_vault = |error: quorate_vault::VaultError| Broken::Because(error.to_string());
+        let files = cancel.run_until_cancelled(self.member_files(&record)).await.ok_or(SnapshotFailure::Cancelled)?;
+        let has_files = files.iter().any(|member| !member.files.is_empty());
+        let configurations = has_files.then(|| names::configurations(&snapshot.name));
+        let vault_failure = |error: quorate_backup_storage::VaultError| SnapshotFailure::Failed(error.to_string());
         if let Some(name) = &configurations {
-            place.put_json(name, &files).await.map_err(in_vault)?;
+            storage.put_json(name, &files).await.map_err(vault_failure)?;
         }
         let manifest = Manifest { snapshot: snapshot.clone(), configurations };
-        place.put_json(&names::manifest(&snapshot.name), &manifest).await.map_err(in_vault)?;
+        storage.put_json(&names::manifest(&snapshot.name), &manifest).await.map_err(vault_failure)?;
         Ok(snapshot)
     }
 
-    fn words_of(&self, broken: Broken) -> String {
-        match broken {
-            Broken::Because(words) => words,
-            Broken::Cancelled if self.stop.is_cancelled() => "The console stopped while taking the snapshot".into(),
-            Broken::Cancelled => "The snapshot was cancelled".into(),
+    fn failure_message(&self, failure: SnapshotFailure) -> String {
+        match failure {
+            SnapshotFailure::Failed(message) => message,
+            SnapshotFailure::Cancelled if self.stop.is_cancelled() => {
+                "The console stopped while taking the snapshot".into()
+            }
+            SnapshotFailure::Cancelled => "The snapshot was cancelled".into(),
         }
     }
 
-    async fn end_good(&self, good: &Snapshot) -> Result<(), CoreError> {
+    async fn mark_good(&self, good: &Snapshot) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        tx.end_snapshot(good).await?;
+        tx.finish_snapshot(good).await?;
         tx.set_vault_problem(&good.vault, "").await?;
         tx.commit().await?;
-        self.tell_ended(&good.id).await;
+        self.publish_result(&good.id).await;
         Ok(())
     }
 
-    async fn end_broken(&self, id: &SnapshotId, words: &str) -> Result<(), CoreError> {
+    async fn mark_failed(&self, id: &SnapshotId, message: &str) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        tx.fail_snapshot(id, words).await?;
+        tx.fail_snapshot(id, message).await?;
         tx.commit().await?;
-        self.tell_ended(id).await;
+        self.publish_result(id).await;
         Ok(())
     }
 
-    async fn tell_ended(&self, id: &SnapshotId) {
-        if let Err(error) = self.tell_snapshot(id).await {
+    async fn publish_result(&self, id: &SnapshotId) {
+        if let Err(error) = self.publish_snapshot(id).await {
             tracing::warn!(snapshot = %id, error = chain(&error), "cannot publish the result of a snapshot");
         }
     }
 
     /// Keeps and shows how far it is.
-    async fn note_progress(&self, snapshot: &Snapshot) -> Result<(), CoreError> {
+    async fn report_progress(&self, snapshot: &Snapshot) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        tx.note_snapshot(snapshot).await?;
+        tx.update_snapshot_progress(snapshot).await?;
         tx.commit().await?;
         self.publish(LiveMessage::Snapshot { snapshot: Box::new(snapshot.clone()) });
         Ok(())
     }
 
     /// The same, now and then; that it was not kept stops nothing.
-    pub(super) async fn note_progress_at_times(&self, snapshot: &Snapshot, told: &mut Instant) {
-        if told.elapsed() < TOLD_EVERY {
+    pub(super) async fn report_progress_throttled(&self, snapshot: &Snapshot, last_report: &mut Instant) {
+        if last_report.elapsed() < PROGRESS_INTERVAL {
             return;
         }
-        if let Err(error) = self.note_progress(snapshot).await {
+        if let Err(error) = self.report_progress(snapshot).await {
             tracing::warn!(snapshot = snapshot.name, error = chain(&error), "cannot record the progress of a snapshot");
         }
-        *told = Instant::now();
+        *last_report = Instant::now();
     }
 
     /// What a new good snapshot is the occasion for.
-    pub(super) async fn after_good(&self, good: &Snapshot) {
+    pub(super) async fn after_success(&self, good: &Snapshot) {
         self.check_content_soon(&good.id);
-        self.make_room_after(good).await;
+        self.apply_retention_after(good).await;
     }
 
     /// Deletes what the schedule of a snapshot does not keep beside it.
-    pub(crate) async fn make_room_after(&self, good: &Snapshot) {
-        if let Origin::Schedule { schedule } = &good.origin
+    pub(crate) async fn apply_retention_after(&self, good: &Snapshot) {
+        if let SnapshotOrigin::Schedule { schedule } = &good.origin
             && let Err(error) = self.apply_retention(schedule).await
         {
             tracing::warn!(%schedule, error = chain(&error), "cannot delete old snapshots");
@@ -406,10 +421,12 @@ impl Backups {
     }
 }
 
-fn members(view: &ClusterView, wanted: Option<&str>) -> Result<Vec<MemberView>, CoreError> {
-    let found = match wanted {
-        Some(name) => member::named(view, name).map(|member| vec![member.clone()]),
-        None => member::candidates(view).map(|all| all.into_iter().take(TRIES).cloned().collect()),
+fn source_members(view: &ClusterView, requested: Option<&str>) -> Result<Vec<MemberView>, CoreError> {
+    let result = match requested {
+        Some(name) => member::reachable_by_name(view, name).map(|member| vec![member.clone()]),
+        None => {
+            member::candidates(view).map(|candidates| candidates.into_iter().take(MAX_MEMBERS_TRIED).cloned().collect())
+        }
     };
-    found.map_err(|why| CoreError::conflict(format!("Cannot take a snapshot of {}: {why}", view.name)))
+    result.map_err(|reason| CoreError::conflict(format!("Cannot take a snapshot of {}: {reason}", view.name)))
 }

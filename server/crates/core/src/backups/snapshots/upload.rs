@@ -1,7 +1,7 @@
 //! Uploaded snapshots. The file is streamed to backup storage and verified. An interrupted or cancelled upload leaves
 //! no file and no row.
 
-use super::{locked, room};
+use super::{budget, locked};
 use crate::{
     audit::AuditDraft,
     backups::{Backups, storage::vault_problem},
@@ -13,21 +13,21 @@ use futures::{
     Stream, StreamExt,
     stream::{self, BoxStream},
 };
+use quorate_backup_storage::{ContentKind, FileSummary, Unpacked, Vault as Storage, VaultError, Writer, names, unpack};
 use quorate_domain::{
     ClusterId, Problem, ProblemKind, SnapshotId, VaultId,
+    json_u64::JsonU64,
     live::LiveMessage,
-    snapshots::{Manifest, Origin, Snapshot, SnapshotState, Vault},
-    wide::Wide,
+    snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, Vault},
 };
-use quorate_vault::{Shape, Unpacked, Vault as Place, VaultError, Writer, Written, names, unpack};
 use std::{io, time::Duration};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// How long the next bytes may be on their way.
-const CHUNK: Duration = Duration::from_secs(60);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// What a file is named after that nobody named.
-const NAMELESS: &str = "uploaded";
+const DEFAULT_NAME: &str = "uploaded";
 
 type Body = BoxStream<'static, io::Result<Bytes>>;
 
@@ -45,9 +45,9 @@ pub struct NewUpload {
 }
 
 /// An upload on its way.
-struct Job {
+struct UploadJob {
     vault: Vault,
-    place: Place,
+    storage: Storage,
     snapshot: Snapshot,
     cluster: Option<ClusterId>,
     /// Whoever cancels it, and the console when it stops.
@@ -64,36 +64,40 @@ impl Backups {
     pub async fn upload_snapshot<E: std::fmt::Display + Send + 'static>(
         &self,
         permit: &Permit<act::ManageSnapshots>,
-        new: NewUpload,
+        request: NewUpload,
         body: impl Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
     ) -> Result<Snapshot, CoreError> {
-        let job = self.begin_upload(permit, &new).await?;
-        let (service, body) = (self.clone(), complete(body, new.bytes));
+        let job = self.start_upload(permit, &request).await?;
+        let (service, body) = (self.clone(), checked_body(body, request.bytes));
         // In a task of its own: whoever hangs up drops the request, and what came so far has to go all the same.
-        let task = tokio::spawn(async move { service.see_upload_through(job, new.bytes, body).await });
+        let task = tokio::spawn(async move { service.run_upload(job, request.bytes, body).await });
         task.await.map_err(|error| CoreError::caused("the upload task failed", error))?
     }
 
-    async fn begin_upload(&self, permit: &Permit<act::ManageSnapshots>, new: &NewUpload) -> Result<Job, CoreError> {
-        let row = match &new.vault {
+    async fn start_upload(
+        &self,
+        permit: &Permit<act::ManageSnapshots>,
+        request: &NewUpload,
+    ) -> Result<UploadJob, CoreError> {
+        let row = match &request.vault {
             Some(id) => self.vault_row(id).await?,
             None => self.default_vault().await?,
         };
-        let missing = || CoreError::not_found("cluster", new.cluster.as_ref().map_or("", ClusterId::as_str));
-        permit.reaches(new.cluster.as_ref(), missing)?;
-        let cluster_name = match &new.cluster {
+        let missing = || CoreError::not_found("cluster", request.cluster.as_ref().map_or("", ClusterId::as_str));
+        permit.ensure_covers(request.cluster.as_ref(), missing)?;
+        let cluster_name = match &request.cluster {
             Some(cluster) => self.clusters.record_of(cluster).await?.name,
-            None if new.name.trim().is_empty() => NAMELESS.to_owned(),
-            None => new.name.chars().filter(|c| !c.is_control()).take(60).collect(),
+            None if request.name.trim().is_empty() => DEFAULT_NAME.to_owned(),
+            None => request.name.chars().filter(|c| !c.is_control()).take(60).collect(),
         };
-        room::within_budget(&row.vault, new.bytes.unwrap_or_default())?;
-        let place = self.place(&row).await?;
-        self.demand_vault(&row.vault, &place).await?;
-        let by = (permit.actor().label(), Origin::Upload);
+        budget::check_budget(&row.vault, request.bytes.unwrap_or_default())?;
+        let storage = self.open_storage(&row).await?;
+        self.require_vault(&row.vault, &storage).await?;
+        let started_by = (permit.actor().label(), SnapshotOrigin::Upload);
         // It claims no cluster while it comes: a slow line must not stop schedules. Whose it will be counts from now on.
-        let blank = self.blank_snapshot(&row.vault, cluster_name, self.clock.now(), by).await?;
-        let expected = Wide(new.bytes.unwrap_or_default());
-        let snapshot = Snapshot { roles_of: new.cluster.clone(), expected, ..blank };
+        let blank = self.new_snapshot_record(&row.vault, cluster_name, self.clock.now(), started_by).await?;
+        let expected = JsonU64(request.bytes.unwrap_or_default());
+        let snapshot = Snapshot { roles_of: request.cluster.clone(), expected, ..blank };
         let mut tx = self.store.begin().await?;
         tx.insert_snapshot(&snapshot).await?;
         tx.commit().await?;
@@ -101,34 +105,34 @@ impl Backups {
         locked(&self.snapshots.running).insert(snapshot.id.clone(), cancel.clone());
         self.publish(LiveMessage::Snapshot { snapshot: Box::new(snapshot.clone()) });
         let draft = AuditDraft::by(permit.actor(), "snapshot.upload", &snapshot.name).detail(&row.vault.name);
-        Ok(Job { vault: row.vault, place, snapshot, cluster: new.cluster.clone(), cancel, draft })
+        Ok(UploadJob { vault: row.vault, storage, snapshot, cluster: request.cluster.clone(), cancel, draft })
     }
 
-    async fn see_upload_through(&self, job: Job, bytes: Option<u64>, body: Body) -> Result<Snapshot, CoreError> {
-        let (id, name, place) = (job.snapshot.id.clone(), job.snapshot.name.clone(), job.place.clone());
-        let ended = self.upload(job, bytes, body).await;
+    async fn run_upload(&self, job: UploadJob, bytes: Option<u64>, body: Body) -> Result<Snapshot, CoreError> {
+        let (id, name, storage) = (job.snapshot.id.clone(), job.snapshot.name.clone(), job.storage.clone());
+        let result = self.upload(job, bytes, body).await;
         locked(&self.snapshots.running).remove(&id);
-        match ended {
+        match result {
             Ok(good) => {
-                self.after_good(&good).await;
+                self.after_success(&good).await;
                 Ok(good)
             }
             Err(error) => {
-                if let Err(error) = room::delete_own(&place, &id, &name).await {
+                if let Err(error) = budget::delete_own_files(&storage, &id, &name).await {
                     tracing::warn!(
                         snapshot = name,
                         error = chain(&error),
                         "cannot delete the files of a failed upload"
                     );
                 }
-                self.until_written(|| self.forget_upload(&id)).await?;
+                self.retry_write(|| self.delete_upload_record(&id)).await?;
                 self.publish(LiveMessage::SnapshotGone { snapshot: id });
                 Err(error)
             }
         }
     }
 
-    async fn forget_upload(&self, id: &SnapshotId) -> Result<(), CoreError> {
+    async fn delete_upload_record(&self, id: &SnapshotId) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         tx.fail_snapshot(id, "The upload was interrupted").await?;
         tx.delete_snapshot(id).await?;
@@ -136,33 +140,33 @@ impl Backups {
         Ok(())
     }
 
-    async fn upload(&self, job: Job, bytes: Option<u64>, body: Body) -> Result<Snapshot, CoreError> {
-        let Job { vault, place, mut snapshot, cluster, cancel, draft } = job;
-        let unpacked = cancel.run_until_cancelled(unpack(body)).await.ok_or_else(|| self.cancelled())?;
-        let Unpacked { chunks, size } = unpacked.map_err(unreadable)?;
+    async fn upload(&self, job: UploadJob, bytes: Option<u64>, body: Body) -> Result<Snapshot, CoreError> {
+        let UploadJob { vault, storage, mut snapshot, cluster, cancel, draft } = job;
+        let unpacked = cancel.run_until_cancelled(unpack(body)).await.ok_or_else(|| self.upload_cancelled_error())?;
+        let Unpacked { chunks, size } = unpacked.map_err(read_error)?;
         let bytes = size.or(bytes);
-        snapshot.expected = Wide(bytes.unwrap_or_default());
-        room::within_budget(&vault, snapshot.expected.0)?;
-        let writer = place.writer(&snapshot.name, Shape::Database, bytes).await.map_err(vault_problem)?;
-        let written = self.drain(writer, &vault, &mut snapshot, chunks, &cancel).await?;
-        snapshot.bytes = Wide(written.bytes);
+        snapshot.expected = JsonU64(bytes.unwrap_or_default());
+        budget::check_budget(&vault, snapshot.expected.0)?;
+        let writer = storage.writer(&snapshot.name, ContentKind::Database, bytes).await.map_err(vault_problem)?;
+        let written = self.write_body(writer, &vault, &mut snapshot, chunks, &cancel).await?;
+        snapshot.bytes = JsonU64(written.bytes);
         snapshot.expected = snapshot.bytes;
         snapshot.sha256 = written.sha256;
-        snapshot.sealed_by_etcd = written.sealed_by_etcd;
+        snapshot.etcd_checksum_valid = written.etcd_checksum_valid;
         snapshot.alarms = written.alarms;
-        snapshot.revision = written.revision.map(Wide);
-        snapshot.version = written.line;
+        snapshot.revision = written.revision.map(JsonU64);
+        snapshot.version = written.storage_version;
         snapshot.state = SnapshotState::Good;
         snapshot.cluster.clone_from(&cluster);
         let manifest = Manifest { snapshot: snapshot.clone(), configurations: None };
-        place.put_json(&names::manifest(&snapshot.name), &manifest).await.map_err(vault_problem)?;
-        self.until_written(|| self.end_upload(&snapshot, draft.clone())).await?;
-        self.tell_snapshot(&snapshot.id).await
+        storage.put_json(&names::manifest(&snapshot.name), &manifest).await.map_err(vault_problem)?;
+        self.retry_write(|| self.end_upload(&snapshot, draft.clone())).await?;
+        self.publish_snapshot(&snapshot.id).await
     }
 
     async fn end_upload(&self, snapshot: &Snapshot, draft: AuditDraft) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        tx.end_snapshot(snapshot).await?;
+        tx.finish_snapshot(snapshot).await?;
         if let Some(cluster) = &snapshot.cluster {
             tx.assign_snapshot(&snapshot.id, cluster).await?;
         }
@@ -172,40 +176,40 @@ impl Backups {
     }
 
     /// A body in a writer, to its end.
-    async fn drain(
+    async fn write_body(
         &self,
         mut writer: Writer,
         vault: &Vault,
         snapshot: &mut Snapshot,
         mut body: Body,
         cancel: &CancellationToken,
-    ) -> Result<Written, CoreError> {
-        let mut told = Instant::now();
-        let broken = loop {
+    ) -> Result<FileSummary, CoreError> {
+        let mut last_report = Instant::now();
+        let failure = loop {
             match cancel.run_until_cancelled(body.next()).await {
-                None => break self.cancelled(),
+                None => break self.upload_cancelled_error(),
                 Some(Some(Ok(chunk))) => {
-                    let more = writer.bytes().saturating_add(chunk.len() as u64);
-                    if let Err(full) = room::within_budget(vault, more) {
-                        break full;
+                    let new_size = writer.bytes().saturating_add(chunk.len() as u64);
+                    if let Err(over_budget) = budget::check_budget(vault, new_size) {
+                        break over_budget;
                     }
                     match cancel.run_until_cancelled(writer.write(chunk)).await {
-                        None => break self.cancelled(),
+                        None => break self.upload_cancelled_error(),
                         Some(Err(error)) => break vault_problem(error),
                         Some(Ok(())) => {}
                     }
-                    snapshot.bytes = Wide(writer.bytes());
-                    self.note_progress_at_times(snapshot, &mut told).await;
+                    snapshot.bytes = JsonU64(writer.bytes());
+                    self.report_progress_throttled(snapshot, &mut last_report).await;
                 }
-                Some(None) => return writer.finish().await.map_err(unfit),
-                Some(Some(Err(error))) => break unreadable(error),
+                Some(None) => return writer.finish().await.map_err(upload_error),
+                Some(Some(Err(error))) => break read_error(error),
             }
         };
-        writer.abandon().await;
-        Err(broken)
+        writer.abort().await;
+        Err(failure)
     }
 
-    fn cancelled(&self) -> CoreError {
+    fn upload_cancelled_error(&self) -> CoreError {
         match self.stop.is_cancelled() {
             true => Problem::new(ProblemKind::Unavailable, "The console is shutting down; upload the file again later")
                 .into(),
@@ -215,12 +219,12 @@ impl Backups {
 }
 
 /// `body`, with an error if it stalls, fails or does not have the announced length.
-fn complete<E: Send + 'static>(
+fn checked_body<E: Send + 'static>(
     body: impl Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
     announced: Option<u64>,
 ) -> Body {
     stream::try_unfold((body, 0), move |(mut body, received)| async move {
-        match timeout(CHUNK, body.next()).await {
+        match timeout(CHUNK_TIMEOUT, body.next()).await {
             Ok(Some(Ok(chunk))) => {
                 let received = received + chunk.len() as u64;
                 Ok(Some((chunk, (body, received))))
@@ -232,14 +236,16 @@ fn complete<E: Send + 'static>(
     .boxed()
 }
 
-fn unreadable(error: io::Error) -> CoreError {
+fn read_error(error: io::Error) -> CoreError {
     Problem::field("file", format!("Cannot read the file: {error}")).into()
 }
 
 /// What is wrong with a file is said at the file.
-fn unfit(error: VaultError) -> CoreError {
+fn upload_error(error: VaultError) -> CoreError {
     match error {
-        VaultError::Corrupt { what, .. } => Problem::field("file", format!("Invalid etcd snapshot: {what}")).into(),
+        VaultError::Corrupt { reason: detail, .. } => {
+            Problem::field("file", format!("Invalid etcd snapshot: {detail}")).into()
+        }
         error => vault_problem(error),
     }
 }

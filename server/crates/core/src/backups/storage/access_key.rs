@@ -2,12 +2,12 @@
 //! together and stored as one secret, separated by a line break.
 
 use super::NewVaultSecrets;
-use quorate_domain::{Problem, snapshots::VaultPlace};
+use quorate_domain::{Problem, snapshots::VaultLocation};
 use secrecy::{ExposeSecret, SecretString};
 
 impl NewVaultSecrets {
     /// Checks the secrets for `place`, and moves the session token into `secret_access_key`, as it is stored.
-    pub(super) fn for_storage(mut self, place: &VaultPlace) -> Result<Self, Problem> {
+    pub(super) fn for_storage(mut self, place: &VaultLocation) -> Result<Self, Problem> {
         let token = self.session_token.take();
         let (key, token) = (text(self.secret_access_key.as_ref()), text(token.as_ref()));
         if key.contains('\n') {

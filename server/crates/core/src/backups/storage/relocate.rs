@@ -1,10 +1,10 @@
 //! Backup storage inside the data directory follows that directory when it is moved, copied or restored elsewhere.
 
-use super::{DEFAULT_DIRECTORY, place_words};
+use super::{DEFAULT_DIRECTORY, describe_location};
 use crate::{audit::AuditDraft, backups::Backups, error::CoreError};
-use quorate_domain::snapshots::{SnapshotState, Vault, VaultPlace};
+use quorate_backup_storage::{Vault as Storage, VaultSecrets};
+use quorate_domain::snapshots::{SnapshotState, Vault, VaultLocation};
 use quorate_store::{SnapshotFilter, VaultRow};
-use quorate_vault::{Vault as Place, VaultSecrets};
 use std::{
     path::{Path, PathBuf},
     time::Duration,
@@ -23,9 +23,10 @@ impl Backups {
         let mut rows = self.store.vaults().await?;
         let mut moved = Vec::new();
         for row in &mut rows {
-            if let Some(place) = self.new_place(&row.vault, &former).await? {
-                let detail = format!("from {} to {}", place_words(&row.vault.place), place_words(&place));
-                (row.vault.place, row.vault.problem) = (place, String::new());
+            if let Some(place) = self.relocated_place(&row.vault, &former).await? {
+                let detail =
+                    format!("from {} to {}", describe_location(&row.vault.location), describe_location(&place));
+                (row.vault.location, row.vault.problem) = (place, String::new());
                 moved.push((row.clone(), detail));
             } else if relative_to(&row.vault, &former).is_some() {
                 tracing::warn!(vault = row.vault.name, "backup storage remains in a previous data directory");
@@ -46,22 +47,22 @@ impl Backups {
 
     /// For commands. The path is not stored, because a running console may see the same directory under another path.
     pub(crate) async fn at_current_location(&self, mut row: VaultRow) -> Result<VaultRow, CoreError> {
-        if let Some(place) = self.new_place(&row.vault, &self.former_data_directories().await?).await? {
-            row.vault.place = place;
+        if let Some(place) = self.relocated_place(&row.vault, &self.former_data_directories().await?).await? {
+            row.vault.location = place;
         }
         Ok(row)
     }
 
     /// `None` if the storage is not affected, or if its files were left at the old path and are still usable there.
-    async fn new_place(&self, vault: &Vault, former: &[PathBuf]) -> Result<Option<VaultPlace>, CoreError> {
+    async fn relocated_place(&self, vault: &Vault, former: &[PathBuf]) -> Result<Option<VaultLocation>, CoreError> {
         let Some((old, relative)) = directory(vault).zip(relative_to(vault, former)) else { return Ok(None) };
-        let new = VaultPlace::Local { directory: self.config.data_dir.join(relative).display().to_string() };
-        if self.store.vaults().await?.iter().any(|row| row.vault.place == new) {
+        let new = VaultLocation::Local { directory: self.config.data_dir.join(relative).display().to_string() };
+        if self.store.vaults().await?.iter().any(|row| row.vault.location == new) {
             return Ok(None);
         }
         let follows = async {
-            let Ok(place) = Place::open(&new, None, &VaultSecrets::default()) else { return false };
-            place.is_marked(&vault.id).await.unwrap_or(false) || fs::metadata(old).await.is_err()
+            let Ok(place) = Storage::open(&new, None, &VaultSecrets::default()) else { return false };
+            place.has_marker(&vault.id).await.unwrap_or(false) || fs::metadata(old).await.is_err()
         };
         let follows = timeout(DISK_TIMEOUT, follows).await.unwrap_or(false);
         Ok(follows.then_some(new))
@@ -81,7 +82,7 @@ impl Backups {
         let store = &self.store;
         let Some(VaultRow { vault, .. }) = store.vaults().await?.into_iter().next() else { return Ok(None) };
         let Some(path) = directory(&vault).filter(|path| path.ends_with(DEFAULT_DIRECTORY)) else { return Ok(None) };
-        let mut is_default = !store.vault_directory_was_entered(&place_words(&vault.place)).await?;
+        let mut is_default = !store.vault_directory_was_entered(&describe_location(&vault.location)).await?;
         // A user may have saved the default path unchanged. In that case, its files came along with the data directory.
         let filter =
             SnapshotFilter { vault: Some(vault.id.clone()), state: Some(SnapshotState::Good), ..Default::default() };
@@ -96,9 +97,9 @@ impl Backups {
 }
 
 fn directory(vault: &Vault) -> Option<&Path> {
-    match &vault.place {
-        VaultPlace::Local { directory } => Some(Path::new(directory)),
-        VaultPlace::S3 { .. } => None,
+    match &vault.location {
+        VaultLocation::Local { directory } => Some(Path::new(directory)),
+        VaultLocation::S3 { .. } => None,
     }
 }
 
@@ -120,7 +121,7 @@ mod tests {
         std::fs::create_dir_all(data_dir).expect("directory");
         let console = console_in(data_dir).await;
         console.backups.relocate_vaults().await.expect("relocated");
-        console.backups.have_a_vault().await.expect("default storage");
+        console.backups.ensure_default_vault().await.expect("default storage");
         console
     }
 
@@ -161,7 +162,7 @@ mod tests {
             let directory = if external { &mount } else { &old }.join("vault").display().to_string();
             let edit = NewVault {
                 name: "local".into(),
-                place: VaultPlace::Local { directory },
+                location: VaultLocation::Local { directory },
                 budget: None,
                 recipient: None,
             };

@@ -1,18 +1,18 @@
 //! The state of notification channels. A failing channel cannot report itself, so Prometheus should.
 
-use super::{flag, text::Text};
+use super::{flag, text::MetricsWriter};
 use quorate_domain::notifications::Channel;
 
 pub(super) fn render(channels: &[Channel]) -> String {
-    let mut text = Text::default();
-    let mut each = |metric: &str, help: &str, value: fn(&Channel) -> f64| {
+    let mut text = MetricsWriter::default();
+    let mut gauge = |metric: &str, help: &str, value: fn(&Channel) -> f64| {
         text.family(metric, help);
-        channels.iter().for_each(|channel| text.line(metric, &[("channel", &channel.name)], value(channel)));
+        channels.iter().for_each(|channel| text.sample(metric, &[("channel", &channel.name)], value(channel)));
     };
-    each("quorate_notification_channel_failing", "Whether the last delivery attempt failed.", |channel| {
+    gauge("quorate_notification_channel_failing", "Whether the last delivery attempt failed.", |channel| {
         flag(channel.failing_since.is_some())
     });
-    each("quorate_notification_channel_pending", "Number of notifications that wait for delivery.", |channel| {
+    gauge("quorate_notification_channel_pending", "Number of notifications that wait for delivery.", |channel| {
         channel.pending.into()
     });
     text.finish()

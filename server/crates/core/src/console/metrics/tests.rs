@@ -1,37 +1,37 @@
 //! What a scraper reads.
 
 use super::*;
-use crate::live::sample;
+use crate::live::fixtures;
 use quorate_domain::{
     fleet::{ClusterNotes, Maintenance},
     ids::UserId,
-    wide::Wide,
+    json_u64::JsonU64,
 };
 use std::collections::BTreeSet;
 
 const NOW: Timestamp = Timestamp(1_000_000);
 
 fn view() -> ClusterView {
-    let mut view = sample::view(vec![sample::member(1, 10), sample::member(2, 10), sample::member(3, 10)]);
+    let mut view = fixtures::view(vec![fixtures::member(1, 10), fixtures::member(2, 10), fixtures::member(3, 10)]);
     view.members[2].reachability = Reachability::Unreachable { since: Timestamp(5), reason: "gone".into() };
     view.taken_at = Timestamp(995_000);
-    view.quota = Some(Wide(2 << 30));
+    view.quota = Some(JsonU64(2 << 30));
     view
 }
 
-fn of<'a>(view: &'a ClusterView, backups: Option<&'a BackupHealth>) -> Told<'a> {
-    Told { view, backups, operations: 1, latencies: (Some(2500), None) }
+fn metrics_input<'a>(view: &'a ClusterView, backups: Option<&'a BackupHealth>) -> ClusterMetricsInput<'a> {
+    ClusterMetricsInput { view, backups, operations: 1, latencies: (Some(2500), None) }
 }
 
-fn has(text: &str, line: &str) {
-    assert!(text.lines().any(|is| is == line), "no {line} in\n{text}");
+fn assert_line(text: &str, line: &str) {
+    assert!(text.lines().any(|actual| actual == line), "no {line} in\n{text}");
 }
 
 #[test]
-fn a_cluster_is_told_in_names_with_their_units() {
+fn renders_cluster_metrics_and_omits_unknown_values() {
     let (view, backups) = (view(), BackupHealth { last_good: Some(Timestamp(400_000)), ..BackupHealth::default() });
     let view = ClusterView { unfenced: vec!["lab2".into()], ..view };
-    let text = render(&[of(&view, Some(&backups))], 2, NOW);
+    let text = render(&[metrics_input(&view, Some(&backups))], 2, NOW);
     for line in [
         "quorate_cluster_unfenced_hosts{cluster=\"demo\"} 1",
         "quorate_cluster_health{cluster=\"demo\",level=\"at_risk\"} 1",
@@ -51,30 +51,30 @@ fn a_cluster_is_told_in_names_with_their_units() {
         "quorate_cluster_maintenance{cluster=\"demo\"} 0",
         "quorate_member_up{cluster=\"demo\",member=\"m3\",id=\"3\",version=\"3.5.16\"} 0",
     ] {
-        has(&text, line);
+        assert_line(&text, line);
     }
     assert!(!text.contains("quorate_cluster_drill_age_seconds{"), "what is not known has no line");
     assert!(!text.contains("quorate_cluster_peer_rtt_p99_seconds{"), "nor has this");
 }
 
 #[test]
-fn every_line_follows_the_type_of_its_name_and_names_begin_once() {
+fn samples_are_grouped_under_one_type_line_per_metric() {
     let view = view();
-    let text = render(&[of(&view, None), of(&view, None)], 0, NOW);
-    let (mut seen, mut now) = (BTreeSet::new(), "");
+    let text = render(&[metrics_input(&view, None), metrics_input(&view, None)], 0, NOW);
+    let (mut seen, mut current) = (BTreeSet::new(), "");
     for line in text.lines().filter(|line| !line.starts_with("# HELP")) {
         if let Some(name) = line.strip_prefix("# TYPE ").and_then(|rest| rest.strip_suffix(" gauge")) {
             assert!(seen.insert(name), "{name} twice");
-            now = name;
+            current = name;
         } else {
-            assert_eq!(line.split(['{', ' ']).next(), Some(now));
+            assert_eq!(line.split(['{', ' ']).next(), Some(current));
         }
     }
     assert!(seen.len() > 20);
 }
 
 #[test]
-fn maintenance_and_the_level_are_told_so_that_an_alert_can_leave_them_out() {
+fn exports_maintenance_and_health_level_for_alert_rules() {
     let mut view = view();
     let user = UserId::from_random([1; 10]);
     let maintenance = Maintenance {
@@ -85,10 +85,10 @@ fn maintenance_and_the_level_are_told_so_that_an_alert_can_leave_them_out() {
         user,
     };
     view.notes = ClusterNotes { labels: Vec::new(), maintenance: Some(maintenance), ..ClusterNotes::default() };
-    view.tolerance = quorate_domain::quorum::Tolerance::of(3, 2);
-    let text = render(&[of(&view, None)], 0, NOW);
-    has(&text, "quorate_cluster_maintenance{cluster=\"demo\"} 1");
-    has(&text, "quorate_cluster_health{cluster=\"demo\",level=\"at_risk\"} 1");
-    has(&text, "quorate_cluster_health{cluster=\"demo\",level=\"healthy\"} 0");
-    has(&text, "quorate_cluster_fault_tolerance{cluster=\"demo\"} 0");
+    view.tolerance = quorate_domain::quorum::Tolerance::new(3, 2);
+    let text = render(&[metrics_input(&view, None)], 0, NOW);
+    assert_line(&text, "quorate_cluster_maintenance{cluster=\"demo\"} 1");
+    assert_line(&text, "quorate_cluster_health{cluster=\"demo\",level=\"at_risk\"} 1");
+    assert_line(&text, "quorate_cluster_health{cluster=\"demo\",level=\"healthy\"} 0");
+    assert_line(&text, "quorate_cluster_fault_tolerance{cluster=\"demo\"} 0");
 }

@@ -4,9 +4,9 @@ use std::fmt::Write;
 
 /// Lines of gauges.
 #[derive(Default)]
-pub(super) struct Text(String);
+pub(super) struct MetricsWriter(String);
 
-impl Text {
+impl MetricsWriter {
     /// Begins the lines of a name; they follow without others in between.
     pub fn family(&mut self, name: &str, help: &str) {
         // Writing to a string never fails.
@@ -14,19 +14,19 @@ impl Text {
     }
 
     /// One value.
-    pub fn line(&mut self, name: &str, labels: &[(&str, &str)], value: f64) {
+    pub fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: f64) {
         self.0.push_str(name);
-        for (at, (label, text)) in labels.iter().enumerate() {
-            let _ = write!(self.0, "{}{label}=\"{}\"", if at == 0 { '{' } else { ',' }, escaped(text));
+        for (index, (label, text)) in labels.iter().enumerate() {
+            let _ = write!(self.0, "{}{label}=\"{}\"", if index == 0 { '{' } else { ',' }, escape_label_value(text));
         }
         let end = if labels.is_empty() { "" } else { "}" };
         let _ = writeln!(self.0, "{end} {value}");
     }
 
     /// A name with one value.
-    pub fn one(&mut self, name: &str, help: &str, value: f64) {
+    pub fn single_gauge(&mut self, name: &str, help: &str, value: f64) {
         self.family(name, help);
-        self.line(name, &[], value);
+        self.sample(name, &[], value);
     }
 
     /// All of it.
@@ -35,7 +35,7 @@ impl Text {
     }
 }
 
-fn escaped(text: &str) -> String {
+fn escape_label_value(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
@@ -44,10 +44,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_label_stays_within_its_quotes() {
-        let mut text = Text::default();
-        text.one("a", "Help.", 1.5);
-        text.line("b", &[("x", "a\"} 1\n\\"), ("y", "")], 20_000_000_000.0);
+    fn escapes_label_values() {
+        let mut text = MetricsWriter::default();
+        text.single_gauge("a", "Help.", 1.5);
+        text.sample("b", &[("x", "a\"} 1\n\\"), ("y", "")], 20_000_000_000.0);
         assert_eq!(
             text.finish(),
             "# HELP a Help.\n# TYPE a gauge\na 1.5\nb{x=\"a\\\"} 1\\n\\\\\",y=\"\"} 20000000000\n"

@@ -4,7 +4,7 @@
 mod login;
 
 use crate::{
-    audit::{AuditDraft, CONSOLE},
+    audit::{AuditDraft, CONSOLE_ACTOR},
     error::CoreError,
     hosts::Hosts,
 };
@@ -12,7 +12,7 @@ use quorate_domain::{
     HostId, OperationId, SecretId, SshKeyId, Timestamp, console_backup::ConsoleSchedule, host::HostSummary,
     host_history::HostEventKind, live::LiveMessage, operation::OperationKind,
 };
-use quorate_operations::effect::{SshKeyWork, WhichKey};
+use quorate_operations::effect::{SshKeySlot, SshKeyWork};
 use quorate_remote::{ConsoleKey, RemoteError};
 use quorate_store::{NewHostEvent, SshKeyKind, SshKeyRow, Tx};
 use secrecy::SecretString;
@@ -20,42 +20,44 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 /// The setting that holds the console's private SSH key, sealed.
-const SSH_KEY: &str = "ssh_key";
+const SSH_KEY_SETTING: &str = "ssh_key";
 /// The setting that says who changed it last.
-const RENEWED: &str = "ssh_key_renewed";
+const ROTATION_SETTING: &str = "ssh_key_renewed";
 /// What rows of the audit trail about it are about.
-const OBJECT: &str = "console's SSH key";
+const AUDIT_OBJECT: &str = "console's SSH key";
 /// So many hosts are worked on at once: each costs some ssh processes.
-static TURNS: Semaphore = Semaphore::const_new(32);
+static HOST_SLOTS: Semaphore = Semaphore::const_new(32);
 
 /// An operation that changed the key and may take that back.
 #[derive(Serialize, Deserialize)]
-struct Renewed {
-    by: OperationId,
-    before: SshKeyId,
+struct KeyRotation {
+    #[serde(rename = "by")]
+    operation: OperationId,
+    #[serde(rename = "before")]
+    previous_key: SshKeyId,
 }
 
 /// The console's own keys.
-struct OwnKeys {
-    present: ConsoleKey,
+struct ConsoleKeys {
+    current: ConsoleKey,
     /// Those of before that are kept, newest first.
-    before: Vec<(SshKeyId, ConsoleKey)>,
+    previous: Vec<(SshKeyId, ConsoleKey)>,
 }
 
-fn unreadable(error: RemoteError) -> CoreError {
+fn key_error(error: RemoteError) -> CoreError {
     CoreError::caused("cannot read the console's SSH key", error)
 }
 
 impl Hosts {
     /// The console's own key; the first start makes it.
     pub(crate) async fn own_ssh_key(&self) -> Result<ConsoleKey, CoreError> {
-        if let Some(pem) = self.store.sealed_setting(SSH_KEY).await? {
-            return ConsoleKey::from_pem(&pem).map_err(unreadable);
+        if let Some(pem) = self.store.encrypted_setting(SSH_KEY_SETTING).await? {
+            return ConsoleKey::from_pem(&pem).map_err(key_error);
         }
-        let key = ConsoleKey::generate("quorate").map_err(unreadable)?;
-        let pem = key.to_pem().map_err(unreadable)?;
+        let key = ConsoleKey::generate("quorate").map_err(key_error)?;
+        let pem = key.to_pem().map_err(key_error)?;
         let mut tx = self.store.begin().await?;
-        tx.set_sealed_setting(SSH_KEY, &pem).await?;
+        tx.set_encrypted_setting(SSH_KEY_SETTING, &pem).await?;
         tx.commit().await?;
         Ok(key)
     }
@@ -63,42 +65,42 @@ impl Hosts {
     /// Lets hosts be entered with every key that they may know.
     pub(crate) async fn offer_own_keys(&self) -> Result<(), CoreError> {
         let own = self.own_keys().await?;
-        let before: Vec<ConsoleKey> = own.before.into_iter().map(|(_, key)| key).collect();
-        self.pool()?.set_own_key(&own.present, &before);
+        let previous: Vec<ConsoleKey> = own.previous.into_iter().map(|(_, key)| key).collect();
+        self.pool()?.set_own_key(&own.current, &previous);
         Ok(())
     }
 
     /// Keys that were the console's own before and are kept, newest first.
-    pub(crate) async fn ssh_keys_before(&self) -> Result<Vec<SshKeyRow>, CoreError> {
+    pub(crate) async fn previous_ssh_keys(&self) -> Result<Vec<SshKeyRow>, CoreError> {
         let mut rows = self.store.ssh_keys().await?;
         rows.retain(|row| row.own_until.is_some());
         rows.sort_by_key(|row| std::cmp::Reverse(row.own_until));
         Ok(rows)
     }
 
-    async fn own_keys(&self) -> Result<OwnKeys, CoreError> {
-        let mut before = Vec::new();
-        for row in self.ssh_keys_before().await? {
+    async fn own_keys(&self) -> Result<ConsoleKeys, CoreError> {
+        let mut previous = Vec::new();
+        for row in self.previous_ssh_keys().await? {
             if let Some(pem) = self.store.private_ssh_key(&row.id).await? {
-                before.push((row.id, ConsoleKey::from_pem(&pem).map_err(unreadable)?));
+                previous.push((row.id, ConsoleKey::from_pem(&pem).map_err(key_error)?));
             }
         }
-        Ok(OwnKeys { present: self.own_ssh_key().await?, before })
+        Ok(ConsoleKeys { current: self.own_ssh_key().await?, previous })
     }
 
     /// What is noted of a host whose login is to be entered with `wanted`: one that may have the key of before keeps it until a rotation has
     /// taken it out, because the console's own means both.
-    pub(crate) async fn key_to_note(
+    pub(crate) async fn effective_host_key(
         &self,
         host: &HostSummary,
-        wanted: Option<SshKeyId>,
+        requested: Option<SshKeyId>,
     ) -> Result<Option<SshKeyId>, CoreError> {
-        let before = self.ssh_keys_before().await?;
-        Ok(wanted.or_else(|| host.key.clone().filter(|key| before.iter().any(|row| row.id == *key))))
+        let previous = self.previous_ssh_keys().await?;
+        Ok(requested.or_else(|| host.key.clone().filter(|key| previous.iter().any(|row| row.id == *key))))
     }
 
     /// Refuses to forget a key of before while a rotation may need it.
-    pub(super) async fn no_rotation_runs(&self) -> Result<(), CoreError> {
+    pub(super) async fn ensure_no_rotation_running(&self) -> Result<(), CoreError> {
         match self
             .store
             .unfinished_operations()
@@ -117,104 +119,112 @@ impl Hosts {
     ///
     /// # Errors
     /// The storage failed. A host that is not reached or refuses is no error: it stays as it is.
-    pub(crate) async fn ssh_key_work(
+    pub(crate) async fn run_rotation_step(
         &self,
-        by: &OperationId,
+        operation: &OperationId,
         host: Option<&HostId>,
         work: SshKeyWork,
     ) -> Result<Vec<String>, CoreError> {
-        let on = || host.ok_or_else(|| CoreError::internal("this step requires a host"));
-        let said = match work {
-            SshKeyWork::Renew => self.renew_key(by).await?,
-            SshKeyWork::Return => self.return_key(by).await?,
-            SshKeyWork::Forget => return self.forget_keys_before(by).await,
-            SshKeyWork::LetIn(which) => self.on_host(by, on()?, which, true).await?,
-            SshKeyWork::ShutOut(which) => self.on_host(by, on()?, which, false).await?,
+        let require_host = || host.ok_or_else(|| CoreError::internal("this step requires a host"));
+        let message = match work {
+            SshKeyWork::Renew => self.generate_new_key(operation).await?,
+            SshKeyWork::Revert => self.restore_previous_key(operation).await?,
+            SshKeyWork::DeleteUnused => return self.delete_previous_keys(operation).await,
+            SshKeyWork::Authorize(which) => self.change_key_on_host(operation, require_host()?, which, true).await?,
+            SshKeyWork::Revoke(which) => self.change_key_on_host(operation, require_host()?, which, false).await?,
         };
-        Ok(vec![said])
+        Ok(vec![message])
     }
 
-    async fn renew_key(&self, by: &OperationId) -> Result<String, CoreError> {
+    async fn generate_new_key(&self, operation: &OperationId) -> Result<String, CoreError> {
         let now = self.clock.now();
-        let new = ConsoleKey::generate(&format!("quorate-{}", &now.to_utc_text()[..10])).map_err(unreadable)?;
-        let copies = self.store.console_schedule().await?.filter(|schedule| schedule.given.enabled);
+        let new = ConsoleKey::generate(&format!("quorate-{}", &now.to_utc_text()[..10])).map_err(key_error)?;
+        let backup_schedule = self.store.console_schedule().await?.filter(|schedule| schedule.settings.enabled);
         let mut tx = self.store.begin().await?;
-        if tx.setting::<Renewed>(RENEWED).await?.is_some_and(|renewed| renewed.by == *by) {
+        if tx.setting::<KeyRotation>(ROTATION_SETTING).await?.is_some_and(|rotation| rotation.operation == *operation) {
             tx.rollback().await?;
             self.offer_own_keys().await?;
             return Ok("the new key was already generated".into());
         }
-        let pem = tx.sealed_setting(SSH_KEY).await?.ok_or_else(|| CoreError::internal("the console has no SSH key"))?;
-        let old = ConsoleKey::from_pem(&pem).map_err(unreadable)?;
-        let before = self.keep_key_before(&mut tx, &old, &pem, now).await?;
+        let pem = tx
+            .encrypted_setting(SSH_KEY_SETTING)
+            .await?
+            .ok_or_else(|| CoreError::internal("the console has no SSH key"))?;
+        let old = ConsoleKey::from_pem(&pem).map_err(key_error)?;
+        let previous = self.store_previous_key(&mut tx, &old, &pem, now).await?;
         // Hosts that wait for trust, too: they may have lost it, or somebody put the key there before giving it.
         for host in tx.hosts().await?.iter().filter(|host| host.key.is_none()) {
-            tx.set_host_key(&host.id, Some(&before)).await?;
+            tx.set_host_key(&host.id, Some(&previous)).await?;
         }
-        tx.set_sealed_setting(SSH_KEY, &new.to_pem().map_err(unreadable)?).await?;
-        tx.set_setting(RENEWED, &Renewed { by: by.clone(), before }).await?;
+        tx.set_encrypted_setting(SSH_KEY_SETTING, &new.to_pem().map_err(key_error)?).await?;
+        tx.set_setting(ROTATION_SETTING, &KeyRotation { operation: operation.clone(), previous_key: previous }).await?;
         // A copy of before would bring back a console that no host lets in.
-        if let Some(copies) = copies {
-            tx.set_console_schedule(&ConsoleSchedule { next_at: Some(now), ..copies }).await?;
+        if let Some(backup_schedule) = backup_schedule {
+            tx.set_console_schedule(&ConsoleSchedule { next_at: Some(now), ..backup_schedule }).await?;
         }
-        let said = format!("{} instead of {}", new.fingerprint(), old.fingerprint());
-        self.draft(by, "ssh_key.renew", OBJECT).await?.detail(&said).write(&mut tx, now).await?;
+        let message = format!("{} instead of {}", new.fingerprint(), old.fingerprint());
+        self.rotation_audit_draft(operation, "ssh_key.renew", AUDIT_OBJECT)
+            .await?
+            .detail(&message)
+            .write(&mut tx, now)
+            .await?;
         tx.commit().await?;
         self.offer_own_keys().await?;
-        Ok(format!("the console's key is now {said}"))
+        Ok(format!("the console's key is now {message}"))
     }
 
-    async fn return_key(&self, by: &OperationId) -> Result<String, CoreError> {
+    async fn restore_previous_key(&self, operation: &OperationId) -> Result<String, CoreError> {
         let now = self.clock.now();
-        let draft = self.draft(by, "ssh_key.return", OBJECT).await?;
+        let draft = self.rotation_audit_draft(operation, "ssh_key.return", AUDIT_OBJECT).await?;
         let mut tx = self.store.begin().await?;
-        let renewed = tx.setting::<Renewed>(RENEWED).await?.filter(|renewed| renewed.by == *by);
-        let Some(Renewed { before, .. }) = renewed else {
+        let rotation =
+            tx.setting::<KeyRotation>(ROTATION_SETTING).await?.filter(|rotation| rotation.operation == *operation);
+        let Some(KeyRotation { previous_key: previous, .. }) = rotation else {
             tx.rollback().await?;
             self.offer_own_keys().await?;
             return Ok("the previous key is already the console's key".into());
         };
-        let gone = || CoreError::internal("the previous SSH key no longer exists");
-        let old_pem = self.store.private_ssh_key(&before).await?.ok_or_else(gone)?;
-        let old = ConsoleKey::from_pem(&old_pem).map_err(unreadable)?;
-        let pem = tx.sealed_setting(SSH_KEY).await?.ok_or_else(gone)?;
-        let new = ConsoleKey::from_pem(&pem).map_err(unreadable)?;
+        let missing_key = || CoreError::internal("the previous SSH key no longer exists");
+        let old_pem = self.store.private_ssh_key(&previous).await?.ok_or_else(missing_key)?;
+        let old = ConsoleKey::from_pem(&old_pem).map_err(key_error)?;
+        let pem = tx.encrypted_setting(SSH_KEY_SETTING).await?.ok_or_else(missing_key)?;
+        let new = ConsoleKey::from_pem(&pem).map_err(key_error)?;
         let hosts = tx.hosts().await?;
         // They know the new key only: the old one could not be brought back to them, or they came since.
-        let ahead: Vec<&HostSummary> = hosts.iter().filter(|host| host.key.is_none()).collect();
-        if !ahead.is_empty() {
-            let kept = self.keep_key_before(&mut tx, &new, &pem, now).await?;
-            for host in ahead {
-                tx.set_host_key(&host.id, Some(&kept)).await?;
+        let new_key_only: Vec<&HostSummary> = hosts.iter().filter(|host| host.key.is_none()).collect();
+        if !new_key_only.is_empty() {
+            let retained = self.store_previous_key(&mut tx, &new, &pem, now).await?;
+            for host in new_key_only {
+                tx.set_host_key(&host.id, Some(&retained)).await?;
             }
         }
-        for host in hosts.iter().filter(|host| host.key.as_ref() == Some(&before)) {
+        for host in hosts.iter().filter(|host| host.key.as_ref() == Some(&previous)) {
             tx.set_host_key(&host.id, None).await?;
         }
-        tx.set_sealed_setting(SSH_KEY, &old_pem).await?;
-        tx.delete_ssh_key(&before).await?;
-        tx.delete_setting(RENEWED).await?;
-        let said = format!("{} instead of {}", old.fingerprint(), new.fingerprint());
-        draft.detail(&said).write(&mut tx, now).await?;
+        tx.set_encrypted_setting(SSH_KEY_SETTING, &old_pem).await?;
+        tx.delete_ssh_key(&previous).await?;
+        tx.delete_setting(ROTATION_SETTING).await?;
+        let message = format!("{} instead of {}", old.fingerprint(), new.fingerprint());
+        draft.detail(&message).write(&mut tx, now).await?;
         tx.commit().await?;
         self.offer_own_keys().await?;
-        Ok(format!("the console's key is now {said}"))
+        Ok(format!("the console's key is now {message}"))
     }
 
     /// Keeps a key that is not the console's own any more.
-    async fn keep_key_before(
+    async fn store_previous_key(
         &self,
         tx: &mut Tx,
         key: &ConsoleKey,
         pem: &SecretString,
         now: Timestamp,
     ) -> Result<SshKeyId, CoreError> {
-        let half = key.public_half();
-        let mark: String = half.fingerprint.chars().skip("SHA256:".len()).take(6).collect();
+        let public_key = key.public_key_info();
+        let short_fingerprint: String = public_key.fingerprint.chars().skip("SHA256:".len()).take(6).collect();
         let row = SshKeyRow {
             id: SshKeyId::from_random(self.random()),
-            name: format!("The console's key until {} ({mark})", &now.to_utc_text()[..10]),
-            kind: SshKeyKind::Imported(half),
+            name: format!("The console's key until {} ({short_fingerprint})", &now.to_utc_text()[..10]),
+            kind: SshKeyKind::Imported(public_key),
             created_at: now,
             own_until: Some(now),
         };
@@ -222,112 +232,119 @@ impl Hosts {
         Ok(row.id)
     }
 
-    async fn forget_keys_before(&self, by: &OperationId) -> Result<Vec<String>, CoreError> {
-        let (now, rows) = (self.clock.now(), self.ssh_keys_before().await?);
-        let draft = self.draft(by, "ssh_key.delete", OBJECT).await?;
-        let mut said = Vec::new();
+    async fn delete_previous_keys(&self, operation: &OperationId) -> Result<Vec<String>, CoreError> {
+        let (now, rows) = (self.clock.now(), self.previous_ssh_keys().await?);
+        let draft = self.rotation_audit_draft(operation, "ssh_key.delete", AUDIT_OBJECT).await?;
+        let mut output = Vec::new();
         let mut tx = self.store.begin().await?;
         let hosts = tx.hosts().await?;
         for row in rows {
-            let left = hosts.iter().filter(|host| host.key.as_ref() == Some(&row.id));
-            let left: Vec<&str> = left.map(|host| host.name.as_str()).collect();
-            if left.is_empty() {
+            let remaining = hosts.iter().filter(|host| host.key.as_ref() == Some(&row.id));
+            let remaining: Vec<&str> = remaining.map(|host| host.name.as_str()).collect();
+            if remaining.is_empty() {
                 tx.delete_ssh_key(&row.id).await?;
                 draft.clone().detail(&row.name).write(&mut tx, now).await?;
-                said.push(format!("deleted: {}", row.name));
+                output.push(format!("deleted: {}", row.name));
             } else {
-                let names = left.join(", ");
-                said.push(format!(
+                let names = remaining.join(", ");
+                output.push(format!(
                     "{names}: still using the previous key. When reachable, finish the rotation under Settings, \
                  SSH keys"
                 ));
             }
         }
-        tx.delete_setting(RENEWED).await?;
+        tx.delete_setting(ROTATION_SETTING).await?;
         tx.commit().await?;
         self.offer_own_keys().await?;
-        Ok(said)
+        Ok(output)
     }
 
     /// Lets a key in on a host, or shuts it out; notes which key the host has, and says what came of it.
-    async fn on_host(
+    async fn change_key_on_host(
         &self,
-        by: &OperationId,
+        operation: &OperationId,
         id: &HostId,
-        which: WhichKey,
-        lets_in: bool,
+        which: SshKeySlot,
+        authorize: bool,
     ) -> Result<String, CoreError> {
-        let _turn = TURNS.acquire().await;
+        let _slot = HOST_SLOTS.acquire().await;
         let own = self.own_keys().await?;
         let Some(host) = self.store.host(id).await? else {
             return Ok("skipped: the host is no longer registered".into());
         };
-        let known = host.key.as_ref().map(|key| own.before.iter().find(|(before, _)| before == key));
+        let recorded = host.key.as_ref().map(|key| own.previous.iter().find(|(key_id, _)| key_id == key));
         // The one that it has, or else the newest.
-        let (of_before, noted) = match (known, own.before.first()) {
+        let (previous_key, previous_id) = match (recorded, own.previous.first()) {
             (Some(None), _) => return Ok("skipped: the host now uses a different SSH key".into()),
             (Some(Some((id, key))), _) | (None, Some((id, key))) => (Some(key), Some(id)),
             (None, None) => (None, None),
         };
-        let Some(of_before) = of_before else { return Ok("the host already has the console's only key".into()) };
+        let Some(previous_key) = previous_key else { return Ok("the host already has the console's only key".into()) };
         let target = match self.target(id).await {
             Ok(target) => target,
-            Err(why) => return Ok(format!("left unchanged: {why}")),
+            Err(reason) => return Ok(format!("left unchanged: {reason}")),
         };
-        let keys = login::Keys {
-            present: &own.present,
-            of_before,
-            all_before: own.before.iter().map(|(_, key)| key.clone()).collect(),
+        let keys = login::RotationKeys {
+            current: &own.current,
+            previous: previous_key,
+            all_previous: own.previous.iter().map(|(_, key)| key.clone()).collect(),
         };
-        if let Err(error) = login::change(self.pool()?, &target, &keys, which, lets_in).await {
-            if error.key_changed() {
-                self.look_again(id);
+        if let Err(error) = login::change(self.pool()?, &target, &keys, which, authorize).await {
+            if error.is_host_key_changed() {
+                self.inspect_in_background(id);
             }
-            return Ok(format!("left unchanged: {}", error.beside(&host.name)));
+            return Ok(format!("left unchanged: {}", error.message_without_host(&host.name)));
         }
-        match (lets_in, which) {
-            (true, WhichKey::Present) => Ok("login with the new key works".into()),
-            (false, WhichKey::Present) => Ok("the new key was removed, and login with the previous key works".into()),
-            (true, WhichKey::Before) => {
-                self.note_key(by, &host, noted, "The console's previous SSH key was restored").await?;
+        match (authorize, which) {
+            (true, SshKeySlot::Current) => Ok("login with the new key works".into()),
+            (false, SshKeySlot::Current) => Ok("the new key was removed, and login with the previous key works".into()),
+            (true, SshKeySlot::Previous) => {
+                self.record_host_key(operation, &host, previous_id, "The console's previous SSH key was restored")
+                    .await?;
                 Ok("login with the previous key works again".into())
             }
-            (false, WhichKey::Before) => {
-                self.note_key(by, &host, None, "The console's new SSH key replaced the previous key").await?;
+            (false, SshKeySlot::Previous) => {
+                self.record_host_key(operation, &host, None, "The console's new SSH key replaced the previous key")
+                    .await?;
                 Ok("the previous key is no longer accepted".into())
             }
         }
     }
 
     /// Notes which key a host has, unless somebody changed how it is entered meanwhile.
-    async fn note_key(
+    async fn record_host_key(
         &self,
-        by: &OperationId,
-        seen: &HostSummary,
+        operation: &OperationId,
+        original: &HostSummary,
         key: Option<&SshKeyId>,
         text: &str,
     ) -> Result<(), CoreError> {
-        let (now, actor) = (self.clock.now(), self.actor_of(by).await?);
+        let (now, actor) = (self.clock.now(), self.actor_of(operation).await?);
         let mut tx = self.store.begin().await?;
-        let same = |host: &HostSummary| host.target() == seen.target() && host.key == seen.key;
-        if seen.key.as_ref() == key || !tx.host(&seen.id).await?.is_some_and(|host| same(&host)) {
+        let is_unchanged = |host: &HostSummary| host.target() == original.target() && host.key == original.key;
+        if original.key.as_ref() == key || !tx.host(&original.id).await?.is_some_and(|host| is_unchanged(&host)) {
             return Ok(tx.rollback().await?);
         }
-        tx.set_host_key(&seen.id, key).await?;
+        tx.set_host_key(&original.id, key).await?;
         let event = NewHostEvent { at: now, kind: HostEventKind::Edited, actor: &actor, text };
-        tx.insert_host_event(&seen.id, event).await?;
+        tx.insert_host_event(&original.id, event).await?;
         tx.commit().await?;
-        self.publish(LiveMessage::HostChanged { host: seen.id.clone() });
+        self.publish(LiveMessage::HostChanged { host: original.id.clone() });
         Ok(())
     }
 
     /// A row of the audit trail for whoever started the operation.
-    async fn draft(&self, by: &OperationId, action: &str, object: &str) -> Result<AuditDraft, CoreError> {
-        Ok(AuditDraft::of(&self.actor_of(by).await?, "", action, object))
+    async fn rotation_audit_draft(
+        &self,
+        operation: &OperationId,
+        action: &str,
+        object: &str,
+    ) -> Result<AuditDraft, CoreError> {
+        Ok(AuditDraft::by_name(&self.actor_of(operation).await?, "", action, object))
     }
 
-    async fn actor_of(&self, by: &OperationId) -> Result<String, CoreError> {
-        Ok(self.store.operation(by).await?.map_or_else(|| CONSOLE.to_owned(), |row| row.actor))
+    async fn actor_of(&self, operation: &OperationId) -> Result<String, CoreError> {
+        Ok(self.store.operation(operation).await?.map_or_else(|| CONSOLE_ACTOR.to_owned(), |row| row.actor))
     }
 }
 

@@ -2,33 +2,33 @@
 //! it; a change is never sent again when its answer was lost: the keys are read instead, and what they say is told. Which
 //! change it is says `edit`.
 
-use super::read::{ANSWER, Unread, meta_of, wide};
+use super::read::{KeyReadError, REQUEST_TIMEOUT, meta_of, to_api_revision};
 use crate::{
     actor::Actor,
     audit::AuditDraft,
     error::{CoreError, chain},
     keys::{
         Keys,
-        client::{ELECTING, key_problem},
+        client::{ELECTION_WAIT, key_problem},
     },
 };
 use quorate_domain::{
     ClusterId, Problem, ProblemKind,
     audit::AuditOutcome,
     ids::KeyUndoId,
-    keys::{EditAnswer, EditOutcome, Key, KeyUndo},
+    keys::{EditOutcome, EditResult, Key, KeyUndo},
 };
-use quorate_etcd::{Change, Changed, EtcdError, Pair, Write};
+use quorate_etcd::{EtcdError, GuardedTxn, Pair, TxnOutcome, Write};
 use quorate_store::StoreError;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// How long it is tried to learn what became of a change whose answer was lost.
-const LEARN: Duration = Duration::from_secs(10);
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(10);
 /// How soon the keys are read again. Longer than an election, after which a change that was under way is there or lost.
-const AGAIN: Duration = Duration::from_millis(1500);
+const OUTCOME_POLL_INTERVAL: Duration = Duration::from_millis(1500);
 /// How many members are tried while nothing was sent.
-const TRIES: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 const HOUR_MILLIS: i64 = 60 * 60 * 1000;
 
 /// A change that is about to be sent.
@@ -44,27 +44,27 @@ pub(in crate::keys) struct Edit {
     /// What is there now.
     pub before: Option<Pair>,
     /// Whether that is overwritten or goes, and so is kept.
-    pub keep: bool,
-    pub change: Change,
+    pub store_undo: bool,
+    pub change: GuardedTxn,
     /// The kept change that is used up once this one is done.
-    pub takes_back: Option<KeyUndoId>,
+    pub undoes: Option<KeyUndoId>,
     /// What the answer says when all went well.
     pub note: String,
 }
 
 /// How the sending ended.
-enum Sent {
-    Done {
+enum SendOutcome {
+    Applied {
         revision: i64,
         note: String,
     },
     /// Not done, because the keys were not as seen.
-    Lost {
+    Conflict {
         revision: i64,
         note: String,
     },
     /// Not done: etcd, or nobody who could be asked.
-    Refused(CoreError),
+    Rejected(CoreError),
     /// Perhaps done, or still to be.
     Unknown(CoreError),
 }
@@ -72,83 +72,96 @@ enum Sent {
 impl Keys {
     /// Logs a change, sends it, and says what became of it. Goes on to its end when whoever asked is gone, so that what became
     /// of it is noted.
-    pub(in crate::keys) async fn send_edit(&self, edit: Edit) -> Result<EditAnswer, CoreError> {
+    pub(in crate::keys) async fn send_edit(&self, edit: Edit) -> Result<EditResult, CoreError> {
         let service = self.clone();
-        let sending = tokio::spawn(async move { service.log_and_send(&edit).await });
-        sending.await.map_err(|e| CoreError::caused("the key write task failed", e))?
+        let task = tokio::spawn(async move { service.log_and_send(&edit).await });
+        task.await.map_err(|e| CoreError::caused("the key write task failed", e))?
     }
 
-    async fn log_and_send(&self, edit: &Edit) -> Result<EditAnswer, CoreError> {
+    async fn log_and_send(&self, edit: &Edit) -> Result<EditResult, CoreError> {
         let object = self.audit.key_object(&edit.cluster, &edit.key).await?;
         let undo = self.log_edit(edit, &object).await?;
-        let row = |outcome, said: &str| edit.row(&object, outcome, said);
+        let audit_draft = |outcome, detail: &str| edit.audit_draft(&object, outcome, detail);
         match self.send(edit).await {
-            Sent::Done { revision, note } => {
+            SendOutcome::Applied { revision, note } => {
                 let mut note = format!("{note} {}", edit.note);
-                let draft = row(AuditOutcome::Ok, &format!("revision {revision}"));
-                if let Err(error) = self.note_done(edit, undo.as_ref(), revision, draft).await {
+                let draft = audit_draft(AuditOutcome::Ok, &format!("revision {revision}"));
+                if let Err(error) = self.record_success(edit, undo.as_ref(), revision, draft).await {
                     tracing::error!(cluster = %edit.cluster, error = chain(&error), "cannot record a completed key change");
                     note += " The change was applied, but the console could not record the result: the audit log shows \
                      only its start, and the change cannot be undone in the console.";
                 }
-                self.await_index(&edit.cluster, wide(revision)).await;
+                self.await_index(&edit.cluster, to_api_revision(revision)).await;
                 let note = note.trim().to_owned();
-                Ok(EditAnswer { outcome: EditOutcome::Done, revision: wide(revision), undo, theirs: None, note })
+                Ok(EditResult {
+                    outcome: EditOutcome::Done,
+                    revision: to_api_revision(revision),
+                    undo,
+                    current: None,
+                    note,
+                })
             }
-            Sent::Lost { revision, note } => {
-                let said = format!("conflict with a concurrent change. {note}");
-                self.drop_kept(undo.as_ref(), row(AuditOutcome::Failed, said.trim_end_matches(". "))).await?;
-                self.lost(&edit.actor, &edit.cluster, &edit.key, revision, note).await
+            SendOutcome::Conflict { revision, note } => {
+                let detail = format!("conflict with a concurrent change. {note}");
+                self.discard_undo(undo.as_ref(), audit_draft(AuditOutcome::Failed, detail.trim_end_matches(". ")))
+                    .await?;
+                self.conflict_response(&edit.actor, &edit.cluster, &edit.key, revision, note).await
             }
-            Sent::Refused(error) => {
-                self.drop_kept(undo.as_ref(), row(AuditOutcome::Failed, &error.to_string())).await?;
+            SendOutcome::Rejected(error) => {
+                self.discard_undo(undo.as_ref(), audit_draft(AuditOutcome::Failed, &error.to_string())).await?;
                 Err(error)
             }
-            Sent::Unknown(error) => {
-                self.audit.record(row(AuditOutcome::Failed, &error.to_string())).await?;
+            SendOutcome::Unknown(error) => {
+                self.audit.record(audit_draft(AuditOutcome::Failed, &error.to_string())).await?;
                 Err(error)
             }
         }
     }
 
     /// Writes down that a change was made.
-    async fn note_done(
+    async fn record_success(
         &self,
         edit: &Edit,
         undo: Option<&KeyUndoId>,
         revision: i64,
-        row: AuditDraft,
+        draft: AuditDraft,
     ) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         if let Some(id) = undo {
-            match tx.set_key_undo_revision(id, wide(revision)).await {
+            match tx.set_key_undo_revision(id, to_api_revision(revision)).await {
                 // There is no room for it any more, or its time is over.
                 Ok(()) | Err(StoreError::NotFound { .. }) => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        if let Some(id) = &edit.takes_back {
+        if let Some(id) = &edit.undoes {
             tx.delete_key_undo(id).await?;
         }
-        row.write(&mut tx, self.clock.now()).await?;
+        draft.write(&mut tx, self.clock.now()).await?;
         Ok(tx.commit().await?)
     }
 
     /// The answer of a change that was not done because the key is not as it was seen.
-    pub(in crate::keys) async fn lost(
+    pub(in crate::keys) async fn conflict_response(
         &self,
         actor: &Actor,
         cluster: &ClusterId,
         key: &Key,
         revision: i64,
         note: String,
-    ) -> Result<EditAnswer, CoreError> {
-        let (there, now) = self.read_key(cluster, key.as_bytes(), 0).await?;
-        let theirs = match there {
-            Some(pair) => Some(Box::new(self.value_view(actor, cluster, key, pair, now).await?)),
+    ) -> Result<EditResult, CoreError> {
+        let (current, current_revision) = self.read_key(cluster, key.as_bytes(), 0).await?;
+        let current_view = match current {
+            Some(pair) => Some(Box::new(self.value_view(actor, cluster, key, pair, current_revision).await?)),
             None => None,
         };
-        Ok(EditAnswer { outcome: EditOutcome::Lost, revision: wide(revision.max(now)), undo: None, theirs, note })
+        Ok(EditResult {
+            outcome: EditOutcome::Conflict,
+            revision: to_api_revision(revision.max(current_revision)),
+            undo: None,
+            current: current_view,
+            note,
+        })
     }
 
     /// Keeps what is there and writes the first audit row, before anything is sent.
@@ -156,18 +169,18 @@ impl Keys {
         let hours = self.key_settings_of(&edit.cluster).await?.undo_hours;
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
-        let kept = edit.before.as_ref().filter(|_| edit.keep && hours > 0);
-        let id = match kept {
+        let overwritten = edit.before.as_ref().filter(|_| edit.store_undo && hours > 0);
+        let id = match overwritten {
             None => None,
             Some(pair) => {
-                let takes_away = |w: &Write| matches!(w, Write::Delete { key } if *key == pair.key);
+                let deletes_key = |w: &Write| matches!(w, Write::Delete { key } if *key == pair.key);
                 let undo = KeyUndo {
                     id: KeyUndoId::from_random(self.random()),
                     at: now,
                     actor: edit.actor.label(),
                     key: edit.key.clone(),
-                    deleted: edit.change.writes.iter().any(takes_away),
-                    revision: wide(0),
+                    deleted: edit.change.writes.iter().any(deletes_key),
+                    revision: to_api_revision(0),
                     before: meta_of(pair),
                     until: now.plus_millis(i64::from(hours) * HOUR_MILLIS),
                 };
@@ -175,160 +188,172 @@ impl Keys {
                 Some(undo.id)
             }
         };
-        let seen = edit.before.as_ref().map_or(0, |pair| pair.mod_revision);
-        let detail = match seen {
+        let previous_revision = edit.before.as_ref().map_or(0, |pair| pair.mod_revision);
+        let detail = match previous_revision {
             0 => "started, new key".to_owned(),
-            seen => format!("started, replacing revision {seen}"),
+            previous_revision => format!("started, replacing revision {previous_revision}"),
         };
-        edit.row(object, AuditOutcome::Ok, &detail).write(&mut tx, now).await?;
+        edit.audit_draft(object, AuditOutcome::Ok, &detail).write(&mut tx, now).await?;
         tx.commit().await?;
         Ok(id)
     }
 
-    async fn drop_kept(&self, undo: Option<&KeyUndoId>, row: AuditDraft) -> Result<(), CoreError> {
+    async fn discard_undo(&self, undo: Option<&KeyUndoId>, draft: AuditDraft) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         if let Some(id) = undo {
             tx.delete_key_undo(id).await?;
         }
-        row.write(&mut tx, self.clock.now()).await?;
+        draft.write(&mut tx, self.clock.now()).await?;
         Ok(tx.commit().await?)
     }
 
-    async fn send(&self, edit: &Edit) -> Sent {
-        let mut tries = 1;
+    async fn send(&self, edit: &Edit) -> SendOutcome {
+        let mut attempt = 1;
         loop {
             let client = match self.key_client(&edit.cluster).await {
                 Ok(client) => client,
-                Err(error) => return Sent::Refused(error),
+                Err(error) => return SendOutcome::Rejected(error),
             };
-            let error = match client.member().change(&edit.change, ANSWER).await {
-                Ok(Changed { done: true, revision, .. }) => return Sent::Done { revision, note: String::new() },
-                Ok(Changed { done: false, revision, .. }) => return Sent::Lost { revision, note: String::new() },
+            let error = match client.member().guarded_txn(&edit.change, REQUEST_TIMEOUT).await {
+                Ok(TxnOutcome { succeeded: true, revision, .. }) => {
+                    return SendOutcome::Applied { revision, note: String::new() };
+                }
+                Ok(TxnOutcome { succeeded: false, revision, .. }) => {
+                    return SendOutcome::Conflict { revision, note: String::new() };
+                }
                 Err(error) => error,
             };
-            let silent = error.is_silence();
-            if silent || matches!(error, EtcdError::NoLeader) {
-                client.silent();
+            let is_unreachable = error.is_unresponsive();
+            if is_unreachable || matches!(error, EtcdError::NoLeader) {
+                client.mark_unreachable();
             }
             if error.may_have_happened() {
-                return self.learn(edit, &error).await;
+                return self.determine_outcome(edit, &error).await;
             }
-            if tries == TRIES || !(silent || matches!(error, EtcdError::NoLeader)) {
-                return Sent::Refused(refusal(edit.action, error));
+            if attempt == MAX_ATTEMPTS || !(is_unreachable || matches!(error, EtcdError::NoLeader)) {
+                return SendOutcome::Rejected(rejection_problem(edit.action, error));
             }
-            if !silent {
-                sleep(ELECTING).await;
+            if !is_unreachable {
+                sleep(ELECTION_WAIT).await;
             }
-            tries += 1;
+            attempt += 1;
         }
     }
 
     /// Reads what became of a change whose answer was lost.
-    async fn learn(&self, edit: &Edit, lost: &EtcdError) -> Sent {
-        let end = Instant::now() + LEARN;
-        let mut untouched = false;
+    async fn determine_outcome(&self, edit: &Edit, send_error: &EtcdError) -> SendOutcome {
+        let deadline = Instant::now() + OUTCOME_TIMEOUT;
+        let mut was_unchanged = false;
         loop {
-            match self.look(edit).await {
-                Ok(Look::Done(revision)) => {
+            match self.read_back(edit).await {
+                Ok(ReadBack::Applied(revision)) => {
                     let note = format!(
-                        "The response from etcd was lost ({lost}), but a new read confirmed that the change \
+                        "The response from etcd was lost ({send_error}), but a new read confirmed that the change \
                          was applied."
                     );
-                    return Sent::Done { revision, note };
+                    return SendOutcome::Applied { revision, note };
                 }
-                Ok(Look::Other { revision, between }) => {
-                    let between = if between {
+                Ok(ReadBack::ChangedByOther { revision, maybe_overwritten }) => {
+                    let maybe_overwritten = if maybe_overwritten {
                         " Your change may have been applied and then overwritten: check the key's history."
                     } else {
                         ""
                     };
-                    let note =
-                        format!("The response from etcd was lost, and another client has changed the key.{between}");
-                    return Sent::Lost { revision, note };
+                    let note = format!(
+                        "The response from etcd was lost, and another client has changed the key.{maybe_overwritten}"
+                    );
+                    return SendOutcome::Conflict { revision, note };
                 }
                 // A change on its way can still arrive: what is not there now is looked for once more after a pause.
-                Ok(Look::Untouched) if untouched => return Sent::Unknown(not_there(lost)),
-                Ok(Look::Untouched) => untouched = true,
+                Ok(ReadBack::Unchanged) if was_unchanged => {
+                    return SendOutcome::Unknown(unconfirmed_problem(send_error));
+                }
+                Ok(ReadBack::Unchanged) => was_unchanged = true,
                 Err(error) => {
                     let error = CoreError::from(error);
                     tracing::warn!(cluster = %edit.cluster, error = chain(&error), "cannot determine the outcome of a key change yet");
                 }
             }
-            if Instant::now() >= end {
-                return Sent::Unknown(nobody_knows(lost));
+            if Instant::now() >= deadline {
+                return SendOutcome::Unknown(unknown_outcome_problem(send_error));
             }
-            sleep(AGAIN).await;
+            sleep(OUTCOME_POLL_INTERVAL).await;
         }
     }
 
-    async fn look(&self, edit: &Edit) -> Result<Look, Unread> {
-        let (mut untouched, mut as_written, mut at, mut between) = (true, true, 0, false);
-        for (key, seen) in &edit.change.seen {
-            let (there, revision) = self.read_key(&edit.cluster, key, 0).await?;
-            let now = there.as_ref().map_or(0, |pair| pair.mod_revision);
-            untouched &= now == *seen;
-            as_written &= written(&edit.change, key, *seen, there.as_ref());
-            at = at.max(if now > *seen { now } else { revision });
-            between |= *key == edit.key.0 && now != *seen && !changed_once(edit.before.as_ref(), there.as_ref());
+    async fn read_back(&self, edit: &Edit) -> Result<ReadBack, KeyReadError> {
+        let (mut unchanged, mut as_written, mut latest_revision, mut maybe_overwritten) = (true, true, 0, false);
+        for (key, expected_revision) in &edit.change.guards {
+            let (current, revision) = self.read_key(&edit.cluster, key, 0).await?;
+            let mod_revision = current.as_ref().map_or(0, |pair| pair.mod_revision);
+            unchanged &= mod_revision == *expected_revision;
+            as_written &= is_applied(&edit.change, key, *expected_revision, current.as_ref());
+            latest_revision =
+                latest_revision.max(if mod_revision > *expected_revision { mod_revision } else { revision });
+            maybe_overwritten |= *key == edit.key.0
+                && mod_revision != *expected_revision
+                && !changed_once(edit.before.as_ref(), current.as_ref());
         }
-        Ok(match (untouched, as_written) {
-            (true, _) => Look::Untouched,
-            (false, true) => Look::Done(at),
-            (false, false) => Look::Other { revision: at, between },
+        Ok(match (unchanged, as_written) {
+            (true, _) => ReadBack::Unchanged,
+            (false, true) => ReadBack::Applied(latest_revision),
+            (false, false) => ReadBack::ChangedByOther { revision: latest_revision, maybe_overwritten },
         })
     }
 }
 
 impl Edit {
-    fn row(&self, object: &str, outcome: AuditOutcome, said: &str) -> AuditDraft {
+    fn audit_draft(&self, object: &str, outcome: AuditOutcome, summary: &str) -> AuditDraft {
         let detail = match self.detail.as_str() {
-            "" => said.to_owned(),
+            "" => summary.to_owned(),
             // The last, where a long row is cut.
-            more => format!("{said}; {more}"),
+            extra => format!("{summary}; {extra}"),
         };
         AuditDraft::by(&self.actor, self.action, object).outcome(outcome).detail(&detail)
     }
 }
 
 /// Whether one single change lies between the two.
-fn changed_once(before: Option<&Pair>, now: Option<&Pair>) -> bool {
-    match (before, now) {
-        (Some(before), Some(now)) => now.create_revision == before.create_revision && now.version == before.version + 1,
-        (None, Some(now)) => now.version == 1,
+fn changed_once(before: Option<&Pair>, current: Option<&Pair>) -> bool {
+    match (before, current) {
+        (Some(before), Some(current)) => {
+            current.create_revision == before.create_revision && current.version == before.version + 1
+        }
+        (None, Some(current)) => current.version == 1,
         (_, None) => false,
     }
 }
 
 /// What the keys of a change say.
-enum Look {
-    Done(i64),
+enum ReadBack {
+    Applied(i64),
     /// All are as they were seen.
-    Untouched,
+    Unchanged,
     /// `between`: they were changed more than once, so that one of the changes may have been this one.
-    Other {
+    ChangedByOther {
         revision: i64,
-        between: bool,
+        maybe_overwritten: bool,
     },
 }
 
 /// Whether `there` is what `change` makes of `key`.
-fn written(change: &Change, key: &[u8], seen: i64, there: Option<&Pair>) -> bool {
+fn is_applied(change: &GuardedTxn, key: &[u8], expected_revision: i64, current: Option<&Pair>) -> bool {
     let write = change.writes.iter().find(|write| match write {
-        Write::Put { key: of, .. } | Write::Delete { key: of } => of == key,
+        Write::Put { key: written_key, .. } | Write::Delete { key: written_key } => written_key == key,
     });
-    match (write, there) {
-        (Some(Write::Put { value, .. }), Some(pair)) => pair.mod_revision > seen && pair.value == *value,
+    match (write, current) {
+        (Some(Write::Put { value, .. }), Some(pair)) => pair.mod_revision > expected_revision && pair.value == *value,
         (Some(Write::Put { .. }), None) => false,
-        (Some(Write::Delete { .. }), there) => there.is_none(),
+        (Some(Write::Delete { .. }), current) => current.is_none(),
         // Only guarded: it stays as it is.
-        (None, there) => there.map_or(0, |pair| pair.mod_revision) == seen,
+        (None, current) => current.map_or(0, |pair| pair.mod_revision) == expected_revision,
     }
 }
 
 /// What etcd's refusal means to whoever sent a change: only a form with a value and a lease has these fields.
-fn refusal(action: &str, error: EtcdError) -> CoreError {
+fn rejection_problem(action: &str, error: EtcdError) -> CoreError {
     let field = match action {
-        "key.put" if error.is_lease_gone() => "lease_id",
+        "key.put" if error.is_lease_not_found() => "lease_id",
         "key.put" if error.is_too_large() => "value",
         _ => return key_problem(error),
     };
@@ -336,19 +361,19 @@ fn refusal(action: &str, error: EtcdError) -> CoreError {
     Problem::field(field, title).into()
 }
 
-fn not_there(lost: &EtcdError) -> CoreError {
+fn unconfirmed_problem(send_error: &EtcdError) -> CoreError {
     Problem::new(ProblemKind::Unreachable, "The cluster did not confirm the change")
         .with_detail(format!(
-            "{lost}. Two further reads found the key unchanged, but the change may still be applied. Check the \
+            "{send_error}. Two further reads found the key unchanged, but the change may still be applied. Check the \
              key before you save again. If the key is unchanged, saving again cannot apply the change twice."
         ))
         .into()
 }
 
-fn nobody_knows(lost: &EtcdError) -> CoreError {
+fn unknown_outcome_problem(send_error: &EtcdError) -> CoreError {
     Problem::new(ProblemKind::Unreachable, "The outcome of the change is unknown")
         .with_detail(format!(
-            "{lost}, and no member has been readable since. The previous value is saved. When the cluster is \
+            "{send_error}, and no member has been readable since. The previous value is saved. When the cluster is \
              reachable, check the key, then undo the change or save again."
         ))
         .into()
@@ -369,38 +394,41 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_there_only_if_its_own_bytes_are() {
-        let change = Change { seen: vec![(b"a".to_vec(), 5)], writes: vec![put(b"a", b"new")] };
-        assert!(written(&change, b"a", 5, Some(&pair(b"new", 6))));
-        assert!(!written(&change, b"a", 5, Some(&pair(b"new", 5))), "the same bytes as before");
-        assert!(!written(&change, b"a", 5, Some(&pair(b"other", 6))));
-        assert!(!written(&change, b"a", 5, None));
-        let delete = Change { seen: vec![(b"a".to_vec(), 5)], writes: vec![Write::Delete { key: b"a".to_vec() }] };
-        assert!(written(&delete, b"a", 5, None) && !written(&delete, b"a", 5, Some(&pair(b"x", 6))));
-        let copy = Change { seen: vec![(b"a".to_vec(), 5), (b"b".to_vec(), 0)], writes: vec![put(b"b", b"x")] };
-        assert!(written(&copy, b"a", 5, Some(&pair(b"x", 5))) && !written(&copy, b"a", 5, None));
+    fn change_is_applied_only_if_the_key_has_its_value() {
+        let change = GuardedTxn { guards: vec![(b"a".to_vec(), 5)], writes: vec![put(b"a", b"new")] };
+        assert!(is_applied(&change, b"a", 5, Some(&pair(b"new", 6))));
+        assert!(!is_applied(&change, b"a", 5, Some(&pair(b"new", 5))), "the same bytes as before");
+        assert!(!is_applied(&change, b"a", 5, Some(&pair(b"other", 6))));
+        assert!(!is_applied(&change, b"a", 5, None));
+        let delete =
+            GuardedTxn { guards: vec![(b"a".to_vec(), 5)], writes: vec![Write::Delete { key: b"a".to_vec() }] };
+        assert!(is_applied(&delete, b"a", 5, None) && !is_applied(&delete, b"a", 5, Some(&pair(b"x", 6))));
+        let copy = GuardedTxn { guards: vec![(b"a".to_vec(), 5), (b"b".to_vec(), 0)], writes: vec![put(b"b", b"x")] };
+        assert!(is_applied(&copy, b"a", 5, Some(&pair(b"x", 5))) && !is_applied(&copy, b"a", 5, None));
     }
 
     #[test]
-    fn a_refusal_is_said_at_a_field_only_where_there_is_one() {
-        let refused =
-            |action, message: &str| Problem::from(refusal(action, Status::new(Code::InvalidArgument, message).into()));
-        let (large, gone) = ("etcdserver: request is too large", "etcdserver: requested lease not found");
-        assert!(refused("key.put", large).message_for("value").is_some());
-        assert!(refused("key.put", gone).message_for("lease_id").is_some());
-        for message in [large, gone] {
-            let told = refused("key.move", message);
-            assert!(told.fields.is_empty() && !told.detail.is_empty(), "{told:?}");
+    fn rejection_is_a_field_error_only_for_put() {
+        let refused = |action, message: &str| {
+            Problem::from(rejection_problem(action, Status::new(Code::InvalidArgument, message).into()))
+        };
+        let (too_large, lease_not_found) =
+            ("etcdserver: request is too large", "etcdserver: requested lease not found");
+        assert!(refused("key.put", too_large).message_for("value").is_some());
+        assert!(refused("key.put", lease_not_found).message_for("lease_id").is_some());
+        for message in [too_large, lease_not_found] {
+            let problem = refused("key.move", message);
+            assert!(problem.fields.is_empty() && !problem.detail.is_empty(), "{problem:?}");
         }
     }
 
     #[test]
-    fn what_is_not_known_is_said_without_a_value() {
-        let lost = EtcdError::Deadline { deadline: Duration::from_secs(5) };
-        for error in [not_there(&lost), nobody_knows(&lost)] {
+    fn unknown_outcome_problems_start_with_the_etcd_error() {
+        let send_error = EtcdError::Deadline { deadline: Duration::from_secs(5) };
+        for error in [unconfirmed_problem(&send_error), unknown_outcome_problem(&send_error)] {
             let CoreError::Problem(problem) = error else { panic!("a problem") };
             assert_eq!(problem.kind, ProblemKind::Unreachable);
-            assert!(problem.detail.starts_with(&lost.to_string()), "{}", problem.detail);
+            assert!(problem.detail.starts_with(&send_error.to_string()), "{}", problem.detail);
         }
     }
 }

@@ -1,110 +1,112 @@
 //! What two views in a row are told as.
 
 use super::*;
-use crate::live::assemble::tests::{LATE, REFUSED, Stage, no_leader, says};
+use crate::live::assemble::tests::{LATE, REFUSED, ViewFixture, follows, no_leader};
 use ClusterEventKind as K;
 use quorate_domain::cluster::MemberRole;
 
-fn told(stage: &mut Stage, step: impl FnOnce(&mut Stage)) -> Vec<(K, String)> {
-    let before = stage.view.clone().expect("a view before");
-    step(stage);
-    events(&before, stage.view.as_ref().expect("a view")).into_iter().map(|e| (e.kind, e.text)).collect()
+fn events_after(fixture: &mut ViewFixture, step: impl FnOnce(&mut ViewFixture)) -> Vec<(K, String)> {
+    let before = fixture.view.clone().expect("a view before");
+    step(fixture);
+    events_between(&before, fixture.view.as_ref().expect("a view")).into_iter().map(|e| (e.kind, e.text)).collect()
 }
 
-fn running() -> Stage {
-    let mut stage = Stage::new(3);
-    stage.step(0, &[LATE, LATE, LATE]);
-    stage.step(10, &[says(5, 1), says(5, 1), says(5, 1)]);
-    stage
-}
-
-#[test]
-fn starting_to_look_is_no_event() {
-    let mut stage = Stage::new(3);
-    stage.step(0, &[LATE, LATE, LATE]);
-    assert!(told(&mut stage, |s| _ = s.step(10, &[says(5, 1), says(5, 1), REFUSED])).is_empty());
+fn running() -> ViewFixture {
+    let mut fixture = ViewFixture::new(3);
+    fixture.step(0, &[LATE, LATE, LATE]);
+    fixture.step(10, &[follows(5, 1), follows(5, 1), follows(5, 1)]);
+    fixture
 }
 
 #[test]
-fn a_killed_leader_is_one_loss_one_election() {
-    let mut stage = running();
-    let lost = told(&mut stage, |s| _ = s.step(250, &[REFUSED, says(5, 1), says(5, 1)]));
+fn first_poll_produces_no_event() {
+    let mut fixture = ViewFixture::new(3);
+    fixture.step(0, &[LATE, LATE, LATE]);
+    assert!(events_after(&mut fixture, |s| _ = s.step(10, &[follows(5, 1), follows(5, 1), REFUSED])).is_empty());
+}
+
+#[test]
+fn killed_leader_produces_one_loss_and_one_election() {
+    let mut fixture = running();
+    let lost = events_after(&mut fixture, |s| _ = s.step(250, &[REFUSED, follows(5, 1), follows(5, 1)]));
     assert_eq!(lost, [(K::MemberLost, "m1 became unreachable: connection refused".into())]);
-    let leaderless = told(&mut stage, |s| _ = s.step(250, &[REFUSED, no_leader(5), no_leader(5)]));
+    let leaderless = events_after(&mut fixture, |s| _ = s.step(250, &[REFUSED, no_leader(5), no_leader(5)]));
     assert_eq!(leaderless, [(K::LeaderLost, "No leader; the previous leader was m1".into())]);
-    let elected = told(&mut stage, |s| _ = s.step(250, &[REFUSED, says(6, 3), says(6, 3)]));
+    let elected = events_after(&mut fixture, |s| _ = s.step(250, &[REFUSED, follows(6, 3), follows(6, 3)]));
     assert_eq!(elected, [(K::LeaderChanged, "m3 was elected leader (term 6)".into())]);
-    let back = told(&mut stage, |s| _ = s.step(250, &[says(6, 3), says(6, 3), says(6, 3)]));
+    let back = events_after(&mut fixture, |s| _ = s.step(250, &[follows(6, 3), follows(6, 3), follows(6, 3)]));
     assert_eq!(back, [(K::MemberBack, "m1 is reachable again".into())]);
 }
 
 #[test]
 fn a_new_leader_in_the_previous_term_is_a_lagging_term() {
-    let mut stage = running();
-    let leaderless = stage.step(250, &[REFUSED, no_leader(5), no_leader(5)]);
-    assert!(term_lags(&leaderless, &stage.step(250, &[REFUSED, no_leader(5), says(5, 3)])));
-    let elected = stage.step(250, &[REFUSED, says(5, 3), says(6, 3)]);
+    let mut fixture = running();
+    let leaderless = fixture.step(250, &[REFUSED, no_leader(5), no_leader(5)]);
+    assert!(term_lags(&leaderless, &fixture.step(250, &[REFUSED, no_leader(5), follows(5, 3)])));
+    let elected = fixture.step(250, &[REFUSED, follows(5, 3), follows(6, 3)]);
     assert!(!term_lags(&leaderless, &elected));
     assert!(!term_lags(&elected, &elected));
 }
 
 #[test]
-fn a_change_between_two_ticks_is_still_told_once() {
-    let mut stage = running();
+fn election_between_two_ticks_is_reported_once() {
+    let mut fixture = running();
     assert_eq!(
-        told(&mut stage, |s| _ = s.step(1000, &[says(7, 1), says(5, 1), says(7, 1)])),
+        events_after(&mut fixture, |s| _ = s.step(1000, &[follows(7, 1), follows(5, 1), follows(7, 1)])),
         [(K::LeaderChanged, "m1 was elected leader again (term 7)".into())]
     );
-    assert!(told(&mut stage, |s| _ = s.step(1000, &[says(7, 1), says(7, 1), says(7, 1)])).is_empty());
+    assert!(
+        events_after(&mut fixture, |s| _ = s.step(1000, &[follows(7, 1), follows(7, 1), follows(7, 1)])).is_empty()
+    );
 }
 
 #[test]
-fn a_console_that_sees_nobody_does_not_accuse_the_leader() {
-    let mut stage = running();
-    let kinds = |told: Vec<(K, String)>| told.into_iter().map(|(k, _)| k).collect::<Vec<_>>();
-    let blind = told(&mut stage, |s| _ = s.step(1000, &[REFUSED, REFUSED, REFUSED]));
-    assert_eq!(kinds(blind), [K::MemberLost, K::MemberLost, K::MemberLost]);
-    let seeing = told(&mut stage, |s| _ = s.step(1000, &[says(5, 1), says(5, 1), says(5, 1)]));
-    assert_eq!(kinds(seeing), [K::MemberBack, K::MemberBack, K::MemberBack]);
+fn no_leader_event_while_all_members_are_unreachable() {
+    let mut fixture = running();
+    let kinds = |events: Vec<(K, String)>| events.into_iter().map(|(k, _)| k).collect::<Vec<_>>();
+    let all_lost = events_after(&mut fixture, |s| _ = s.step(1000, &[REFUSED, REFUSED, REFUSED]));
+    assert_eq!(kinds(all_lost), [K::MemberLost, K::MemberLost, K::MemberLost]);
+    let all_back = events_after(&mut fixture, |s| _ = s.step(1000, &[follows(5, 1), follows(5, 1), follows(5, 1)]));
+    assert_eq!(kinds(all_back), [K::MemberBack, K::MemberBack, K::MemberBack]);
 }
 
 #[test]
-fn members_come_are_promoted_and_go() {
-    let mut stage = running();
-    let agreed = [says(5, 1), says(5, 1), says(5, 1), says(5, 1)];
-    let mut learner = stage.known[2].clone();
+fn reports_added_promoted_and_removed_members() {
+    let mut fixture = running();
+    let agreed = [follows(5, 1), follows(5, 1), follows(5, 1), follows(5, 1)];
+    let mut learner = fixture.members[2].clone();
     learner.id = MemberId(4);
     learner.name = "m4".into();
     learner.role = MemberRole::Learner;
-    stage.known.push(learner);
-    let added = told(&mut stage, |s| _ = s.step(1000, &agreed[..3]));
+    fixture.members.push(learner);
+    let added = events_after(&mut fixture, |s| _ = s.step(1000, &agreed[..3]));
     assert_eq!(added, [(K::MemberAdded, "m4 was added as a learner".into())]);
-    assert!(told(&mut stage, |s| _ = s.step(1000, &agreed)).is_empty(), "its first answer is no return");
-    stage.known[3].role = MemberRole::Voter;
-    let promoted = told(&mut stage, |s| _ = s.step(1000, &agreed));
+    assert!(events_after(&mut fixture, |s| _ = s.step(1000, &agreed)).is_empty(), "its first answer is no return");
+    fixture.members[3].role = MemberRole::Voter;
+    let promoted = events_after(&mut fixture, |s| _ = s.step(1000, &agreed));
     assert_eq!(promoted, [(K::MemberPromoted, "m4 was promoted to voter".into())]);
-    stage.known.remove(3);
-    let removed = told(&mut stage, |s| _ = s.step(1000, &agreed[..3]));
+    fixture.members.remove(3);
+    let removed = events_after(&mut fixture, |s| _ = s.step(1000, &agreed[..3]));
     assert_eq!(removed, [(K::MemberRemoved, "m4 was removed".into())]);
 }
 
 #[test]
-fn correcting_the_record_by_the_first_list_is_no_event() {
-    let mut stage = running();
-    stage.cluster_id = None;
-    stage.step(10, &[says(5, 1), says(5, 1), says(5, 1)]);
-    stage.cluster_id = Some(crate::live::assemble::tests::CLUSTER);
-    stage.known.remove(2);
-    assert!(told(&mut stage, |s| _ = s.step(10, &[says(5, 1), says(5, 1)])).is_empty());
+fn first_member_list_produces_no_membership_event() {
+    let mut fixture = running();
+    fixture.cluster_id = None;
+    fixture.step(10, &[follows(5, 1), follows(5, 1), follows(5, 1)]);
+    fixture.cluster_id = Some(crate::live::assemble::tests::CLUSTER);
+    fixture.members.remove(2);
+    assert!(events_after(&mut fixture, |s| _ = s.step(10, &[follows(5, 1), follows(5, 1)])).is_empty());
 }
 
 #[test]
-fn alarms_rise_and_clear() {
-    let mut stage = running();
-    let mut full = stage.reply(MemberId(1), crate::live::assemble::tests::Says(5, Some(1)));
-    full.status.errors = vec!["memberID:1 alarm:NOSPACE".into()];
-    let raised = told(&mut stage, |s| _ = s.step_with(1000, vec![Some(Ok(full))]));
+fn reports_raised_and_cleared_alarms() {
+    let mut fixture = running();
+    let mut nospace = fixture.reply(MemberId(1), crate::live::assemble::tests::RaftState(5, Some(1)));
+    nospace.status.errors = vec!["memberID:1 alarm:NOSPACE".into()];
+    let raised = events_after(&mut fixture, |s| _ = s.step_with(1000, vec![Some(Ok(nospace))]));
     assert_eq!(raised, [(K::AlarmRaised, "Alarm: NOSPACE on m1".into())]);
-    let cleared = told(&mut stage, |s| _ = s.step(1000, &[says(5, 1), says(5, 1), says(5, 1)]));
+    let cleared = events_after(&mut fixture, |s| _ = s.step(1000, &[follows(5, 1), follows(5, 1), follows(5, 1)]));
     assert_eq!(cleared, [(K::AlarmCleared, "Alarm cleared: NOSPACE on m1".into())]);
 }

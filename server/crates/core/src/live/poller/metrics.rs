@@ -2,40 +2,40 @@
 
 use super::Poller;
 use crate::live::{
-    pace::{SCRAPE_EVERY, first_scrape},
-    scrape::Reading,
+    poll_schedule::{SCRAPE_INTERVAL, first_scrape_delay},
+    scrape::MetricsReading,
 };
 use quorate_domain::cluster::{ClusterView, MemberView, Reachability};
 use std::time::Duration;
 use tokio::time::Instant;
 
-const DEADLINE: Duration = Duration::from_secs(5);
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Rates and latencies need two readings, so the second one comes early.
-const SECOND_SCRAPE: Duration = Duration::from_secs(10);
+const SECOND_SCRAPE_DELAY: Duration = Duration::from_secs(10);
 
 impl Poller {
     pub(super) fn scrape_if_due(&mut self) {
         let now = Instant::now();
-        let first = || (now + first_scrape(&self.record.id, self.hub.clusters()), SECOND_SCRAPE);
+        let first = || (now + first_scrape_delay(&self.record.id, self.hub.cluster_count()), SECOND_SCRAPE_DELAY);
         let (due, interval) = *self.next_scrape.get_or_insert_with(first);
         let Some(late) = now.checked_duration_since(due) else { return };
         // Samples carry their scheduled time. With the time of the poll, a minute would sometimes be skipped and show as a gap.
         let late = if late < interval { late } else { Duration::ZERO };
         let at = self.clock.now().plus_millis(-(late.as_millis() as i64));
-        self.next_scrape = Some((now - late + interval, SCRAPE_EVERY));
+        self.next_scrape = Some((now - late + interval, SCRAPE_INTERVAL));
         let Some(view) = &self.previous else { return };
         for member in view.members.iter().filter(|member| member.reachability == Reachability::Answering) {
-            let line = self.lines.iter().find(|line| line.seat.known.id == member.id);
-            let Some((line, status)) = line.zip(member.status.clone()) else { continue };
-            let (link, sampler, clock) = (line.link.clone(), self.sampler.clone(), self.clock.clone());
+            let slot = self.slots.iter().find(|slot| slot.member.config.id == member.id);
+            let Some((slot, status)) = slot.zip(member.status.clone()) else { continue };
+            let (link, sampler, clock) = (slot.link.clone(), self.sampler.clone(), self.clock.clone());
             let (cluster, id, name) = (view.id.clone(), member.id, series_name(view, member));
             tokio::spawn(async move {
-                let text = link.metrics(DEADLINE).await;
+                let text = link.metrics(SCRAPE_TIMEOUT).await;
                 let text = text.inspect_err(|reason| tracing::debug!(%cluster, %reason, "cannot read etcd's metrics"));
-                let reading = text.ok().map(|text| (Instant::now(), Reading::parse(&text)));
+                let reading = text.ok().map(|text| (Instant::now(), MetricsReading::parse(&text)));
                 let mut samples = sampler.lock();
-                let [fsync, commit, rtt] = samples.note_member(at, id, name, &status, reading);
-                samples.ring.note_latencies(fsync.max(commit), rtt, clock.now());
+                let [fsync, commit, rtt] = samples.record_sample(at, id, name, &status, reading);
+                samples.ring.record_latencies(fsync.max(commit), rtt, clock.now());
             });
         }
     }

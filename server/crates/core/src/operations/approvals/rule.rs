@@ -1,7 +1,7 @@
 //! Switches a cluster's two-person rule. One person enables it; two people, or the command line, disable it. Disabling
 //! it ends its open requests.
 
-use super::{Approving, ask::Wanted, keep::void_all};
+use super::{ApprovalContext, create::NewApprovalRequest, expiry::void_open_requests};
 use crate::{
     actor::Actor,
     audit::AuditDraft,
@@ -11,7 +11,7 @@ use crate::{
 };
 use quorate_domain::{
     Action, ApprovalId, ClusterId, Problem, ProblemKind, Scope,
-    approval::{RULE_OFF, TwoPersonRule, TwoPersonRuleNow, tidy_reason},
+    approval::{RULE_OFF_KIND, TwoPersonRule, TwoPersonRuleStatus, normalize_reason},
     cluster::{ClusterEventKind, ClusterRecord},
     live::LiveMessage,
     plan::OperationClass,
@@ -19,7 +19,7 @@ use quorate_domain::{
 use quorate_store::{NewClusterEvent, Tx};
 
 /// Why requests are void once the rule is off.
-const OFF: &str = "the two-person rule was disabled";
+const VOID_REASON: &str = "the two-person rule was disabled";
 
 impl Operations {
     /// Switches the rule of the permit's cluster on; or, where it is on, asks somebody else to switch it off.
@@ -29,42 +29,46 @@ impl Operations {
     pub async fn set_two_person_rule(
         &self,
         permit: &Permit<act::RunDangerous>,
-        wanted: TwoPersonRule,
-    ) -> Result<TwoPersonRuleNow, CoreError> {
+        request: TwoPersonRule,
+    ) -> Result<TwoPersonRuleStatus, CoreError> {
         let (id, actor) = (permit.cluster()?, permit.actor());
         let record = self.clusters.record_of(id).await?;
         let title = format!("{}: two-person rule", record.name);
         self.auth.check_dangerous(actor, &title).await?;
-        let reason = tidy_reason(&wanted.reason).map_err(|why| Problem::field("reason", why))?;
-        let on = self.store.notes_of(id).await?.two_persons;
-        if on == wanted.on {
-            return Ok(TwoPersonRuleNow { on, request: None });
+        let reason = normalize_reason(&request.reason).map_err(|message| Problem::field("reason", message))?;
+        let enabled = self.store.notes_of(id).await?.two_person_rule;
+        if enabled == request.on {
+            return Ok(TwoPersonRuleStatus { on: enabled, request: None });
         }
-        if on {
+        if enabled {
             let title = format!("{}: disable the two-person rule", record.name);
-            let wanted = Wanted {
+            let new_request = NewApprovalRequest {
                 cluster: id,
                 cluster_name: &record.name,
-                kind: RULE_OFF,
+                kind: RULE_OFF_KIND,
                 class: OperationClass::Dangerous,
                 title: &title,
                 digest: String::new(),
                 params: "{}".into(),
                 view: String::new(),
             };
-            return Ok(TwoPersonRuleNow { on, request: Some(self.ask(actor, wanted, &reason).await?) });
+            return Ok(TwoPersonRuleStatus {
+                on: enabled,
+                request: Some(self.create_request(actor, new_request, &reason).await?),
+            });
         }
-        self.check_others(actor, &record).await?;
+        self.ensure_other_approver_exists(actor, &record).await?;
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
-        tx.set_two_persons(id, true).await?;
+        tx.set_two_person_rule(id, true).await?;
         let draft = AuditDraft::by(actor, "two_person_rule.on", &record.name).detail(&reason);
         draft.write(&mut tx, now).await?;
-        let told =
-            self.note_rule(&mut tx, id, &format!("{} enabled the two-person rule: {reason}", actor.label())).await?;
+        let event = self
+            .record_rule_event(&mut tx, id, &format!("{} enabled the two-person rule: {reason}", actor.label()))
+            .await?;
         tx.commit().await?;
-        self.tell_rule(id, told, &[]).await;
-        Ok(TwoPersonRuleNow { on: true, request: None })
+        self.publish_rule_change(id, event, &[]).await;
+        Ok(TwoPersonRuleStatus { on: true, request: None })
     }
 
     /// Switches the rule of a cluster off from the console's own machine, where nobody else is asked: the way back in when the
@@ -72,90 +76,89 @@ impl Operations {
     ///
     /// # Errors
     /// `NotFound`; `Invalid` at `reason`; `Conflict` when it is off.
-    pub async fn switch_two_persons_off(&self, id: &ClusterId, reason: &str) -> Result<(), CoreError> {
+    pub async fn override_two_person_rule(&self, id: &ClusterId, reason: &str) -> Result<(), CoreError> {
         let record = self.clusters.record_of(id).await?;
-        let reason = tidy_reason(reason).map_err(|why| Problem::field("reason", why))?;
+        let reason = normalize_reason(reason).map_err(|message| Problem::field("reason", message))?;
         let mut tx = self.store.begin().await?;
-        if !tx.notes_of(id).await?.two_persons {
+        if !tx.notes_of(id).await?.two_person_rule {
             return Err(CoreError::conflict(format!("The two-person rule is not enabled for {}", record.name)));
         }
         let draft = AuditDraft::by(&Actor::cli(), "two_person_rule.override", &record.name).detail(&reason);
         draft.write(&mut tx, self.clock.now()).await?;
-        let words =
-            format!("The two-person rule was disabled from the command line on the console's machine: {reason}");
-        let (told, void) = self.off_in(&mut tx, id, &words).await?;
+        let text = format!("The two-person rule was disabled from the command line on the console's machine: {reason}");
+        let (event, voided) = self.disable_rule(&mut tx, id, &text).await?;
         tx.commit().await?;
-        self.tell_rule(id, told, &void).await;
+        self.publish_rule_change(id, event, &voided).await;
         Ok(())
     }
 
     /// Switches the rule off by two.
-    pub(super) async fn switch_off_approved(&self, approving: &Approving<'_>) -> Result<(), CoreError> {
-        let (request, approver) = (approving.request, approving.approver);
+    pub(super) async fn disable_rule_with_approval(&self, approval: &ApprovalContext<'_>) -> Result<(), CoreError> {
+        let (request, approver) = (approval.request, approval.approver);
         let mut tx = self.store.begin().await?;
-        self.settle_approval(&mut tx, approving, None).await?;
+        self.record_approval(&mut tx, approval, None).await?;
         let detail = format!("approved by {}: {}", approver.label(), request.reason);
-        AuditDraft::of(&request.requested_by, "", "two_person_rule.off", &request.cluster_name)
+        AuditDraft::by_name(&request.requested_by, "", "two_person_rule.off", &request.cluster_name)
             .detail(&detail)
             .write(&mut tx, self.clock.now())
             .await?;
-        let words = format!(
+        let text = format!(
             "{} and {} disabled the two-person rule: {}",
             request.requested_by,
             approver.label(),
             request.reason
         );
-        let (told, mut void) = self.off_in(&mut tx, &request.cluster, &words).await?;
+        let (event, mut voided) = self.disable_rule(&mut tx, &request.cluster, &text).await?;
         tx.commit().await?;
-        void.push(request.id.clone());
-        self.tell_rule(&request.cluster, told, &void).await;
+        voided.push(request.id.clone());
+        self.publish_rule_change(&request.cluster, event, &voided).await;
         Ok(())
     }
 
     /// Switches it off within `tx`: the event, and the requests that are void by it.
-    async fn off_in(
+    async fn disable_rule(
         &self,
         tx: &mut Tx,
         id: &ClusterId,
-        words: &str,
+        text: &str,
     ) -> Result<(LiveMessage, Vec<ApprovalId>), CoreError> {
-        tx.set_two_persons(id, false).await?;
-        let void = void_all(tx, Some(id), OFF, self.clock.now()).await?;
-        let told = self.note_rule(tx, id, words).await?;
-        Ok((told, void.into_iter().map(|request| request.id).collect()))
+        tx.set_two_person_rule(id, false).await?;
+        let voided = void_open_requests(tx, Some(id), VOID_REASON, self.clock.now()).await?;
+        let event = self.record_rule_event(tx, id, text).await?;
+        Ok((event, voided.into_iter().map(|request| request.id).collect()))
     }
 
-    async fn note_rule(&self, tx: &mut Tx, id: &ClusterId, words: &str) -> Result<LiveMessage, CoreError> {
+    async fn record_rule_event(&self, tx: &mut Tx, id: &ClusterId, text: &str) -> Result<LiveMessage, CoreError> {
         let (at, kind) = (self.clock.now(), ClusterEventKind::RuleChanged);
-        let new = NewClusterEvent { cluster: id.clone(), at, kind, text: words.to_owned() };
+        let new = NewClusterEvent { cluster: id.clone(), at, kind, text: text.to_owned() };
         Ok(LiveMessage::ClusterEvent { event: tx.insert_cluster_event(&new).await? })
     }
 
-    async fn tell_rule(&self, id: &ClusterId, event: LiveMessage, decided: &[ApprovalId]) {
+    async fn publish_rule_change(&self, id: &ClusterId, event: LiveMessage, decided: &[ApprovalId]) {
         self.publish(event);
         match self.store.notes_of(id).await {
-            Ok(notes) => self.clusters.show_notes(id, notes),
+            Ok(notes) => self.clusters.publish_notes(id, notes),
             Err(error) => {
                 tracing::warn!(cluster = %id, error = chain(&error), "cannot read the two-person rule status of a cluster")
             }
         }
         for request in decided {
-            self.tell_approval(request).await;
+            self.publish_approval(request).await;
         }
     }
 
     /// Refuses a rule under which nothing could be started: another person has to be there who may.
-    async fn check_others(&self, actor: &Actor, record: &ClusterRecord) -> Result<(), CoreError> {
-        let (scope, own) = (Scope::Cluster(record.id.clone()), self.auth.person_behind(actor).await?);
+    async fn ensure_other_approver_exists(&self, actor: &Actor, record: &ClusterRecord) -> Result<(), CoreError> {
+        let (scope, current_user) = (Scope::Cluster(record.id.clone()), self.auth.responsible_user(actor).await?);
         for user in self.store.users().await? {
-            let other = own.as_ref() != Some(&user.id) && user.may_log_in();
-            if other && self.auth.rights_of(&user).await?.allows(Action::RunDangerous, &scope) {
+            let is_other_user = current_user.as_ref() != Some(&user.id) && user.may_log_in();
+            if is_other_user && self.auth.rights_of(&user).await?.allows(Action::RunDangerous, &scope) {
                 return Ok(());
             }
         }
-        let why =
+        let message =
             format!("No other user can run dangerous operations in {}, so no request could be approved", record.name);
-        Err(Problem::new(ProblemKind::Conflict, why)
+        Err(Problem::new(ProblemKind::Conflict, message)
             .with_detail("First give the admin role in this cluster to another user who has logged in at least once.")
             .into())
     }

@@ -7,69 +7,76 @@ fn cluster(n: u8) -> ClusterId {
     ClusterId::from_random([n; 10])
 }
 
-fn within(n: u8, role: ClusterRole) -> RoleIn {
-    RoleIn { cluster: cluster(n), role }
+fn assignment(n: u8, role: ClusterRole) -> RoleAssignment {
+    RoleAssignment { cluster: cluster(n), role }
 }
 
-fn everywhere(role: Role) -> TokenScope {
+fn unlimited_scope(role: Role) -> TokenScope {
     TokenScope { role, clusters: Vec::new() }
 }
 
-fn rule(of: Option<u8>, prefix: &str, read: bool, write: bool) -> KeyRule {
-    KeyRule { cluster: of.map(cluster), prefix: Key::raw(prefix), read, write, delete: false }
+fn rule(cluster_number: Option<u8>, prefix: &str, read: bool, write: bool) -> KeyRule {
+    KeyRule { cluster: cluster_number.map(cluster), prefix: Key::raw(prefix), read, write, delete: false }
 }
 
 #[test]
-fn a_role_in_a_cluster_counts_there_and_nowhere_else() {
+fn cluster_role_applies_only_to_its_cluster() {
     let clusters = vec![
-        within(1, ClusterRole::None),
-        within(2, ClusterRole::Viewer),
-        within(3, ClusterRole::Operator),
-        within(4, ClusterRole::Admin),
+        assignment(1, ClusterRole::None),
+        assignment(2, ClusterRole::Viewer),
+        assignment(3, ClusterRole::Operator),
+        assignment(4, ClusterRole::Admin),
     ];
     for role in Role::ALL {
-        let rights = Rights { clusters: clusters.clone(), ..Rights::of(role) };
+        let rights = Rights { clusters: clusters.clone(), ..Rights::from_role(role) };
         for action in Action::ALL {
-            for (n, there) in
+            for (n, cluster_role) in
                 [(1, None), (2, Some(Role::Viewer)), (3, Some(Role::Operator)), (4, Some(Role::Admin)), (5, Some(role))]
             {
-                let wanted = there.is_some_and(|there| allows(there, action));
+                let expected = cluster_role.is_some_and(|cluster_role| allows(cluster_role, action));
                 for scope in [Scope::Cluster(cluster(n)), Scope::Keys(cluster(n), b"/a".to_vec())] {
-                    assert_eq!(rights.allows(action, &scope), wanted, "{role} in {n}: {action:?}");
+                    assert_eq!(rights.allows(action, &scope), expected, "{role} in {n}: {action:?}");
                 }
-                assert_eq!(rights.role_in(&cluster(n)), there);
+                assert_eq!(rights.role_in(&cluster(n)), cluster_role);
             }
             assert_eq!(rights.allows(action, &Scope::Global), allows(role, action));
         }
-        assert_eq!((rights.seen(), rights.most()), (Seen::AllBut(vec![cluster(1)]), Role::Admin));
+        assert_eq!(
+            (rights.visible_clusters(), rights.highest_role()),
+            (ClusterVisibility::AllExcept(vec![cluster(1)]), Role::Admin)
+        );
     }
 }
 
 #[test]
-fn rules_for_keys_work_on_top_of_the_role_in_the_cluster() {
-    let clusters = vec![within(1, ClusterRole::Viewer), within(2, ClusterRole::Admin), within(3, ClusterRole::None)];
+fn key_rules_apply_on_top_of_the_cluster_role() {
+    let clusters =
+        vec![assignment(1, ClusterRole::Viewer), assignment(2, ClusterRole::Admin), assignment(3, ClusterRole::None)];
     let key_rules = vec![rule(None, "/app/", true, true)];
-    let rights = Rights { clusters, key_rules, ..Rights::of(Role::Admin) };
-    let may = |action, n, key: &str| rights.allows(action, &Scope::Keys(cluster(n), key.as_bytes().to_vec()));
-    assert!(may(Action::WriteKeys, 1, "/app/x") && !may(Action::ReadValues, 1, "/other"), "narrowed and widened");
-    assert!(may(Action::DeleteKeys, 2, "/other"), "an admin there is not narrowed");
-    assert!(!may(Action::ViewKeys, 3, "/app/x"), "no rule opens a cluster that is not seen");
-    assert!(may(Action::DeleteKeys, 4, "/other"));
+    let rights = Rights { clusters, key_rules, ..Rights::from_role(Role::Admin) };
+    let allowed = |action, n, key: &str| rights.allows(action, &Scope::Keys(cluster(n), key.as_bytes().to_vec()));
+    assert!(
+        allowed(Action::WriteKeys, 1, "/app/x") && !allowed(Action::ReadValues, 1, "/other"),
+        "narrowed and widened"
+    );
+    assert!(allowed(Action::DeleteKeys, 2, "/other"), "an admin there is not narrowed");
+    assert!(!allowed(Action::ViewKeys, 3, "/app/x"), "no rule opens a cluster that is not seen");
+    assert!(allowed(Action::DeleteKeys, 4, "/other"));
     assert_eq!(rights.prefixes(Action::ReadValues, &cluster(1)), Some(vec![Key::raw("/app/")]));
     assert_eq!(rights.prefixes(Action::ReadValues, &cluster(2)), None);
     assert_eq!(rights.prefixes(Action::ReadValues, &cluster(3)), Some(vec![]));
-    assert!(rights.ruled() && rights.ruled_in(&cluster(1)) && !rights.ruled_in(&cluster(2)));
+    assert!(rights.has_key_rules() && rights.has_key_rules_in(&cluster(1)) && !rights.has_key_rules_in(&cluster(2)));
 }
 
 #[test]
-fn a_token_may_no_more_than_its_own_role_and_its_owner() {
+fn token_is_limited_by_its_role_and_its_owner() {
     let key_rules = vec![rule(None, "/app/", true, true)];
-    let owner = |role| Rights { key_rules: key_rules.clone(), ..Rights::of(role) };
-    let token = |token, role| Rights { token: Some(everywhere(token)), ..owner(role) };
+    let owner = |role| Rights { key_rules: key_rules.clone(), ..Rights::from_role(role) };
+    let token = |token, role| Rights { token: Some(unlimited_scope(token)), ..owner(role) };
     let scope = Scope::Keys(cluster(1), b"/app/x".to_vec());
-    let read = |rights: Rights| rights.allows(Action::ReadValues, &scope);
-    assert!(read(token(Role::Operator, Role::Operator)));
-    assert!(!read(token(Role::Viewer, Role::Operator)) && read(token(Role::Viewer, Role::Viewer)));
+    let can_read = |rights: Rights| rights.allows(Action::ReadValues, &scope);
+    assert!(can_read(token(Role::Operator, Role::Operator)));
+    assert!(!can_read(token(Role::Viewer, Role::Operator)) && can_read(token(Role::Viewer, Role::Viewer)));
     let weak = token(Role::Viewer, Role::Operator);
     assert!(weak.allows(Action::ViewKeys, &scope));
     assert_eq!(weak.prefixes(Action::ReadValues, &cluster(1)), Some(vec![]));
@@ -78,22 +85,22 @@ fn a_token_may_no_more_than_its_own_role_and_its_owner() {
 }
 
 #[test]
-fn a_token_for_clusters_is_what_its_owner_its_role_and_its_clusters_leave() {
+fn cluster_token_is_limited_by_owner_role_and_clusters() {
     let clusters = vec![
-        within(1, ClusterRole::None),
-        within(2, ClusterRole::Viewer),
-        within(3, ClusterRole::Operator),
-        within(4, ClusterRole::Admin),
+        assignment(1, ClusterRole::None),
+        assignment(2, ClusterRole::Viewer),
+        assignment(3, ClusterRole::Operator),
+        assignment(4, ClusterRole::Admin),
     ];
     let mut scope = TokenScope { role: Role::Operator, clusters: vec![cluster(1), cluster(2), cluster(4), cluster(5)] };
     let rights = |token: &TokenScope| Rights {
         clusters: clusters.clone(),
         token: Some(token.clone()),
-        ..Rights::of(Role::Admin)
+        ..Rights::from_role(Role::Admin)
     };
     let token = rights(&scope);
     // 3 is the owner's and not the token's; 6 is nobody's choice.
-    let there = [
+    let expected_roles = [
         (1, None),
         (2, Some(Role::Viewer)),
         (3, None),
@@ -101,13 +108,13 @@ fn a_token_for_clusters_is_what_its_owner_its_role_and_its_clusters_leave() {
         (5, Some(Role::Operator)),
         (6, None),
     ];
-    for (n, role) in there {
-        assert_eq!((token.role_in(&cluster(n)), token.sees(&cluster(n))), (role, role.is_some()), "in {n}");
-        assert_eq!(token.seen().sees(&cluster(n)), role.is_some(), "in {n}");
-        assert_eq!(token.is_for_others(&cluster(n)), [3, 6].contains(&n));
+    for (n, role) in expected_roles {
+        assert_eq!((token.role_in(&cluster(n)), token.can_see(&cluster(n))), (role, role.is_some()), "in {n}");
+        assert_eq!(token.visible_clusters().can_see(&cluster(n)), role.is_some(), "in {n}");
+        assert_eq!(token.token_excludes(&cluster(n)), [3, 6].contains(&n));
         for action in Action::ALL {
-            let wanted = role.is_some_and(|role| allows(role, action));
-            assert_eq!(token.allows(action, &Scope::Cluster(cluster(n))), wanted, "{action:?} in {n}");
+            let expected = role.is_some_and(|role| allows(role, action));
+            assert_eq!(token.allows(action, &Scope::Cluster(cluster(n))), expected, "{action:?} in {n}");
         }
     }
     for action in Action::ALL {
@@ -117,17 +124,17 @@ fn a_token_for_clusters_is_what_its_owner_its_role_and_its_clusters_leave() {
             "the console is not its own: {action:?}"
         );
     }
-    assert_eq!((token.console_role(), token.most()), (Role::Viewer, Role::Operator));
-    assert_eq!(token.seen(), Seen::Only(vec![cluster(2), cluster(4), cluster(5)]));
+    assert_eq!((token.console_role(), token.highest_role()), (Role::Viewer, Role::Operator));
+    assert_eq!(token.visible_clusters(), ClusterVisibility::Only(vec![cluster(2), cluster(4), cluster(5)]));
     assert_eq!(token.prefixes(Action::ViewKeys, &cluster(3)), Some(vec![]));
 
     scope.clusters.clear();
     let token = rights(&scope);
     assert_eq!((token.console_role(), token.role_in(&cluster(6))), (Role::Operator, Some(Role::Operator)));
     assert!(
-        token.seen() == Seen::AllBut(vec![cluster(1)])
-            && !token.seen().is_all()
-            && Rights::of(Role::Viewer).seen().is_all()
+        token.visible_clusters() == ClusterVisibility::AllExcept(vec![cluster(1)])
+            && !token.visible_clusters().is_all()
+            && Rights::from_role(Role::Viewer).visible_clusters().is_all()
     );
 }
 
@@ -140,74 +147,77 @@ fn any_token() -> impl Strategy<Value = Option<TokenScope>> {
 
 fn any_rights() -> impl Strategy<Value = Rights> {
     let role = || prop::sample::select(Role::ALL.to_vec());
-    let there = proptest::collection::btree_map(0..4u8, prop::sample::select(ClusterRole::ALL.to_vec()), 0..4);
+    let cluster_roles = proptest::collection::btree_map(0..4u8, prop::sample::select(ClusterRole::ALL.to_vec()), 0..4);
     let rules = proptest::collection::vec(
         (proptest::option::of(0..4u8), prop::sample::select(vec!["", "/", "/a"]), any::<bool>(), any::<bool>()),
         0..3,
     );
-    (role(), there, rules, any_token()).prop_map(|(role, there, rules, token)| Rights {
+    (role(), cluster_roles, rules, any_token()).prop_map(|(role, cluster_roles, rules, token)| Rights {
         role,
-        clusters: there.into_iter().map(|(n, role)| within(n, role)).collect(),
-        key_rules: rules.into_iter().map(|(of, prefix, read, write)| rule(of, prefix, read, write)).collect(),
+        clusters: cluster_roles.into_iter().map(|(n, role)| assignment(n, role)).collect(),
+        key_rules: rules
+            .into_iter()
+            .map(|(cluster_number, prefix, read, write)| rule(cluster_number, prefix, read, write))
+            .collect(),
         token,
     })
 }
 
 proptest! {
     #[test]
-    fn mixed_roles_never_reach_over_from_one_cluster_into_another(rights in any_rights(), n in 0..5u8, key in "[/a]{0,3}") {
-        let here = cluster(n);
-        let alone = Rights {
+    fn cluster_roles_do_not_affect_other_clusters(rights in any_rights(), n in 0..5u8, key in "[/a]{0,3}") {
+        let cluster_id = cluster(n);
+        let without_cluster_roles = Rights {
             clusters: Vec::new(),
-            key_rules: rights.key_rules.iter().filter(|rule| rule.concerns(&here)).cloned().collect(),
+            key_rules: rights.key_rules.iter().filter(|rule| rule.applies_to(&cluster_id)).cloned().collect(),
             ..rights.clone()
         };
-        let of = rights.clusters.iter().find(|of| of.cluster == here).map(|of| of.role);
+        let assigned = rights.clusters.iter().find(|assigned| assigned.cluster == cluster_id).map(|assigned| assigned.role);
         for action in Action::ALL {
-            for scope in [Scope::Cluster(here.clone()), Scope::Keys(here.clone(), key.clone().into_bytes())] {
-                let asked = rights.allows(action, &scope);
-                match of.map(ClusterRole::role) {
-                    Some(None) => prop_assert!(!asked && !rights.sees(&here)),
-                    Some(Some(role)) => prop_assert_eq!(asked, Rights { role, ..alone.clone() }.allows(action, &scope)),
-                    None => prop_assert_eq!(asked, alone.allows(action, &scope)),
+            for scope in [Scope::Cluster(cluster_id.clone()), Scope::Keys(cluster_id.clone(), key.clone().into_bytes())] {
+                let allowed = rights.allows(action, &scope);
+                match assigned.map(ClusterRole::role) {
+                    Some(None) => prop_assert!(!allowed && !rights.can_see(&cluster_id)),
+                    Some(Some(role)) => prop_assert_eq!(allowed, Rights { role, ..without_cluster_roles.clone() }.allows(action, &scope)),
+                    None => prop_assert_eq!(allowed, without_cluster_roles.allows(action, &scope)),
                 }
                 let owner = Rights { token: None, ..rights.clone() };
-                prop_assert!(owner.allows(action, &scope) || !asked, "a token may nothing that its owner may not");
-                if !keys::about_keys(action) {
-                    prop_assert_eq!(asked, rights.role_in(&here).is_some_and(|role| allows(role, action)));
+                prop_assert!(owner.allows(action, &scope) || !allowed, "a token may nothing that its owner may not");
+                if !keys::is_key_action(action) {
+                    prop_assert_eq!(allowed, rights.role_in(&cluster_id).is_some_and(|role| allows(role, action)));
                 }
             }
             prop_assert_eq!(rights.allows(action, &Scope::Global), allows(rights.console_role(), action));
         }
-        prop_assert!(rights.most() >= rights.console_role());
-        prop_assert_eq!(rights.seen().sees(&here), rights.sees(&here));
+        prop_assert!(rights.highest_role() >= rights.console_role());
+        prop_assert_eq!(rights.visible_clusters().can_see(&cluster_id), rights.can_see(&cluster_id));
     }
 
     #[test]
-    fn a_token_may_what_owner_role_and_clusters_allow_and_nothing_else(rights in any_rights(), n in 0..6u8, key in "[/a]{0,3}") {
+    fn token_allows_the_intersection_of_owner_role_and_clusters(rights in any_rights(), n in 0..6u8, key in "[/a]{0,3}") {
         let Some(token) = rights.token.clone() else { return Ok(()) };
-        let here = cluster(n);
+        let cluster_id = cluster(n);
         let owner = Rights { token: None, ..rights.clone() };
-        let whole = Rights { token: Some(everywhere(token.role)), ..rights.clone() };
-        let mine = token.clusters.is_empty() || token.clusters.contains(&here);
+        let unlimited = Rights { token: Some(unlimited_scope(token.role)), ..rights.clone() };
+        let in_scope = token.clusters.is_empty() || token.clusters.contains(&cluster_id);
         for action in Action::ALL {
-            for scope in [Scope::Cluster(here.clone()), Scope::Keys(here.clone(), key.clone().into_bytes())] {
-                prop_assert_eq!(rights.allows(action, &scope), mine && whole.allows(action, &scope), "{:?}", action);
+            for scope in [Scope::Cluster(cluster_id.clone()), Scope::Keys(cluster_id.clone(), key.clone().into_bytes())] {
+                prop_assert_eq!(rights.allows(action, &scope), in_scope && unlimited.allows(action, &scope), "{:?}", action);
                 prop_assert!(owner.allows(action, &scope) || !rights.allows(action, &scope));
             }
             let console = if token.clusters.is_empty() { token.role } else { Role::Viewer };
             prop_assert_eq!(rights.allows(action, &Scope::Global), owner.allows(action, &Scope::Global) && allows(console, action));
         }
-        prop_assert!(rights.most() <= owner.most().min(token.role));
+        prop_assert!(rights.highest_role() <= owner.highest_role().min(token.role));
     }
 
     #[test]
-    fn prefixes_say_the_same_as_each_key(rights in any_rights(), n in 0..5u8, key in "[/ab]{0,3}") {
+    fn allowed_prefixes_agree_with_per_key_checks(rights in any_rights(), n in 0..5u8, key in "[/ab]{0,3}") {
         for action in [Action::ViewKeys, Action::ReadValues, Action::WriteKeys, Action::DeleteKeys] {
-            let asked = rights.allows(action, &Scope::Keys(cluster(n), key.clone().into_bytes()));
+            let allowed = rights.allows(action, &Scope::Keys(cluster(n), key.clone().into_bytes()));
             let prefixes = rights.prefixes(action, &cluster(n));
-            let said = prefixes.is_none_or(|all| all.iter().any(|prefix| prefix.is_prefix_of(key.as_bytes())));
-            prop_assert_eq!(asked, said, "{:?}", action);
+            let covered = prefixes.is_none_or(|all| all.iter().any(|prefix| prefix.is_prefix_of(key.as_bytes())));
+            prop_assert_eq!(allowed, covered, "{:?}", action);
         }
     }
 }

@@ -39,9 +39,9 @@ fn files_give_the_expected_keys_in_every_encoding_with_or_without_their_name() {
             for hint in [name.as_str(), ""] {
                 let (records, report) =
                     parse(file, hint, AUTO).unwrap_or_else(|error| panic!("{name} {number}: {error}"));
-                let pair = |record: Record| (record.key.to_string(), String::from_utf8(record.value).unwrap());
-                let found: BTreeMap<_, _> = records.into_iter().map(pair).collect();
-                assert_eq!((&found, report.warnings), (&expected, Vec::new()), "{name} {number}");
+                let pair = |record: KeyRecord| (record.key.to_string(), String::from_utf8(record.value).unwrap());
+                let actual: BTreeMap<_, _> = records.into_iter().map(pair).collect();
+                assert_eq!((&actual, report.warnings), (&expected, Vec::new()), "{name} {number}");
             }
         }
         checked += 1;

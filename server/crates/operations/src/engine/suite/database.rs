@@ -7,12 +7,12 @@ use tempfile::TempDir;
 use tokio::sync::OnceCell;
 
 /// The files of a new data directory.
-static FRESH: OnceCell<Vec<(OsString, Vec<u8>)>> = OnceCell::const_new();
+static TEMPLATE: OnceCell<Vec<(OsString, Vec<u8>)>> = OnceCell::const_new();
 
 /// An empty store of its own, and the directory that it is in.
-pub(super) async fn fresh() -> (TempDir, Store) {
+pub(super) async fn empty_store() -> (TempDir, Store) {
     let dir = tempfile::tempdir().expect("a directory");
-    for (name, bytes) in FRESH.get_or_init(made).await {
+    for (name, bytes) in TEMPLATE.get_or_init(create_template).await {
         let path = dir.path().join(name);
         fs::write(&path, bytes).expect("written");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("for its owner");
@@ -21,7 +21,7 @@ pub(super) async fn fresh() -> (TempDir, Store) {
     (dir, store)
 }
 
-async fn made() -> Vec<(OsString, Vec<u8>)> {
+async fn create_template() -> Vec<(OsString, Vec<u8>)> {
     let dir = tempfile::tempdir().expect("a directory");
     open(&dir).await.close().await;
     let files = fs::read_dir(dir.path()).expect("listed").map(|entry| entry.expect("an entry"));

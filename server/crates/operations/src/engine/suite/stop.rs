@@ -1,23 +1,23 @@
 //! A console that is stopped while a step runs: nothing is said of the step, and the next console does it again.
 
-use super::{Bench, Trouble, fault_plans};
+use super::{Fault, Fixture, fault_plans};
 use quorate_domain::operation::OperationState;
 
 #[tokio::test]
-async fn a_stop_during_each_step_is_no_failure_and_the_next_console_goes_on() {
+async fn shutdown_during_a_step_resumes_after_restart() {
     for plan in fault_plans() {
         // Where a person is asked the engine rests, and comes to no later step by itself.
-        let asks = plan.steps.iter().position(|step| step.waits.is_some());
-        for step in 0..asks.unwrap_or(plan.steps.len()) {
-            let bench = Bench::new(plan.clone()).await;
-            let engine = bench.engine(Trouble::Pause(step), None);
-            engine.resume(bench.id.clone());
-            bench.paused.notified().await;
+        let confirmation_step = plan.steps.iter().position(|step| step.confirmation.is_some());
+        for step in 0..confirmation_step.unwrap_or(plan.steps.len()) {
+            let fixture = Fixture::new(plan.clone()).await;
+            let engine = fixture.engine(Fault::Pause(step), None);
+            engine.resume(fixture.id.clone());
+            fixture.paused.notified().await;
             engine.stop().await;
-            assert_eq!(bench.state().await, OperationState::Running, "{}: step {step} has not failed", plan.kind);
-            assert_eq!(bench.work(Trouble::None, None).await, OperationState::Done);
-            assert_eq!(bench.done(), bench.everything());
-            assert_eq!(bench.starts().await, plan.steps.len() + 1, "step {step} twice");
+            assert_eq!(fixture.state().await, OperationState::Running, "{}: step {step} has not failed", plan.kind);
+            assert_eq!(fixture.run(Fault::None, None).await, OperationState::Done);
+            assert_eq!(fixture.applied_lanes(), fixture.all_lanes());
+            assert_eq!(fixture.start_count().await, plan.steps.len() + 1, "step {step} twice");
         }
     }
 }

@@ -1,94 +1,94 @@
 //! What one batch changes. Invariant: planned from what is there right before, and guarded by it; what is so already, and what
 //! must stay, is counted and not touched.
 
-use super::ANSWER;
-use quorate_domain::keys::{ImportMode, ImportWhat};
-use quorate_etcd::{Change, EtcdError, MemberClient, Pair, PutLease, Write};
+use super::REQUEST_TIMEOUT;
+use quorate_domain::keys::{ImportAction, ImportMode};
+use quorate_etcd::{EtcdError, GuardedTxn, MemberClient, Pair, PutLease, Write};
 use quorate_keys::{
     bulk::{self, decide},
-    files::Record,
+    files::KeyRecord,
 };
 use std::collections::BTreeMap;
 
 /// How records are written.
-pub(super) struct Putting {
+pub(super) struct PutOptions {
     pub(super) mode: ImportMode,
     pub(super) revision: Option<u64>,
     /// Keys that are made get the lease that they had; those whose lease has ended are not made.
-    pub(super) leases: bool,
+    pub(super) restore_leases: bool,
 }
 
 /// What is done with the records of a batch.
-pub(super) enum How<'a> {
+pub(super) enum BatchAction<'a> {
     /// They are written.
-    Put(Putting),
+    Put(PutOptions),
     /// That is taken back; what was there before, in their order.
-    Back(&'a [Option<Record>]),
+    RollBack(&'a [Option<KeyRecord>]),
 }
 
 /// A batch.
 #[derive(Default)]
-pub(super) struct Planned {
-    pub(super) change: Change,
-    pub(super) already: u64,
-    pub(super) left: u64,
+pub(super) struct BatchPlan {
+    pub(super) change: GuardedTxn,
+    pub(super) unchanged: u64,
+    pub(super) skipped: u64,
 }
 
-impl How<'_> {
+impl BatchAction<'_> {
     /// Looks at what is there, and plans.
-    pub(super) async fn plan(&self, client: &MemberClient, batch: &[Record]) -> Result<Planned, EtcdError> {
-        let there = bulk::found(client, batch, ANSWER).await?;
+    pub(super) async fn plan(&self, client: &MemberClient, batch: &[KeyRecord]) -> Result<BatchPlan, EtcdError> {
+        let existing = bulk::read_existing(client, batch, REQUEST_TIMEOUT).await?;
         match self {
-            Self::Put(how) => put(client, batch, &there, how).await,
-            Self::Back(before) => Ok(take_back(batch, before, &there)),
+            Self::Put(options) => plan_put(client, batch, &existing, options).await,
+            Self::RollBack(previous) => Ok(plan_rollback(batch, previous, &existing)),
         }
     }
 }
 
-async fn put(
+async fn plan_put(
     client: &MemberClient,
-    batch: &[Record],
-    there: &BTreeMap<Vec<u8>, Pair>,
-    how: &Putting,
-) -> Result<Planned, EtcdError> {
-    let (mut planned, mut living) = (Planned::default(), BTreeMap::new());
+    batch: &[KeyRecord],
+    existing: &BTreeMap<Vec<u8>, Pair>,
+    options: &PutOptions,
+) -> Result<BatchPlan, EtcdError> {
+    let (mut planned, mut live_leases) = (BatchPlan::default(), BTreeMap::new());
     for record in batch {
-        let pair = there.get(record.key.as_bytes());
-        let lease = match (decide(how.mode, record, pair, how.revision), pair) {
-            (ImportWhat::Same, _) => {
-                planned.already += 1;
+        let pair = existing.get(record.key.as_bytes());
+        let lease = match (decide(options.mode, record, pair, options.revision), pair) {
+            (ImportAction::Same, _) => {
+                planned.unchanged += 1;
                 continue;
             }
-            (ImportWhat::Skip, _) => {
-                planned.left += 1;
+            (ImportAction::Skip, _) => {
+                planned.skipped += 1;
                 continue;
             }
             (_, Some(pair)) if pair.lease != 0 => PutLease::Keep,
-            (_, None) if how.leases => match lease_of(client, record, &mut living).await? {
+            (_, None) if options.restore_leases => match restored_lease(client, record, &mut live_leases).await? {
                 Some(lease) => lease,
                 // It would be gone by itself. Without a lease it would be there for good: a lock that nobody gives back.
                 None => {
-                    planned.left += 1;
+                    planned.skipped += 1;
                     continue;
                 }
             },
             _ => PutLease::None,
         };
         let (key, value) = (record.key.0.clone(), record.value.clone());
-        planned.change.seen.push((key.clone(), pair.map_or(0, |pair| pair.mod_revision)));
+        planned.change.guards.push((key.clone(), pair.map_or(0, |pair| pair.mod_revision)));
         planned.change.writes.push(Write::Put { key, value, lease });
     }
     Ok(planned)
 }
 
-fn take_back(batch: &[Record], before: &[Option<Record>], there: &BTreeMap<Vec<u8>, Pair>) -> Planned {
-    let mut planned = Planned::default();
-    for (record, before) in batch.iter().zip(before) {
-        match back(record, before.as_ref(), there.get(record.key.as_bytes())) {
-            Back::Already => planned.already += 1,
-            Back::Left => planned.left += 1,
-            Back::Write(write, seen) => {
-                planned.change.seen.push((record.key.0.clone(), seen));
+fn plan_rollback(batch: &[KeyRecord], previous: &[Option<KeyRecord>], existing: &BTreeMap<Vec<u8>, Pair>) -> BatchPlan {
+    let mut planned = BatchPlan::default();
+    for (record, previous) in batch.iter().zip(previous) {
+        match key_rollback(record, previous.as_ref(), existing.get(record.key.as_bytes())) {
+            KeyRollback::Unchanged => planned.unchanged += 1,
+            KeyRollback::Skipped => planned.skipped += 1,
+            KeyRollback::Write(write, mod_revision) => {
+                planned.change.guards.push((record.key.0.clone(), mod_revision));
                 planned.change.writes.push(write);
             }
         }
@@ -97,55 +97,55 @@ fn take_back(batch: &[Record], before: &[Option<Record>], there: &BTreeMap<Vec<u
 }
 
 /// What becomes of one key when a put is taken back.
-enum Back {
-    Already,
-    Left,
+enum KeyRollback {
+    Unchanged,
+    Skipped,
     /// With the `mod_revision` that was seen.
     Write(Write, i64),
 }
 
-fn back(put: &Record, before: Option<&Record>, now: Option<&Pair>) -> Back {
-    let key = put.key.0.clone();
-    match (before, now) {
-        (None, None) => Back::Already,
-        (Some(before), Some(now)) if before.value == now.value => Back::Already,
-        (_, Some(now)) if now.value == put.value => Back::Write(
-            match before {
-                Some(before) => {
-                    let lease = if now.lease == 0 { PutLease::None } else { PutLease::Keep };
-                    Write::Put { key, value: before.value.clone(), lease }
+fn key_rollback(written: &KeyRecord, previous: Option<&KeyRecord>, current: Option<&Pair>) -> KeyRollback {
+    let key = written.key.0.clone();
+    match (previous, current) {
+        (None, None) => KeyRollback::Unchanged,
+        (Some(previous), Some(current)) if previous.value == current.value => KeyRollback::Unchanged,
+        (_, Some(current)) if current.value == written.value => KeyRollback::Write(
+            match previous {
+                Some(previous) => {
+                    let lease = if current.lease == 0 { PutLease::None } else { PutLease::Keep };
+                    Write::Put { key, value: previous.value.clone(), lease }
                 }
                 None => Write::Delete { key },
             },
-            now.mod_revision,
+            current.mod_revision,
         ),
-        _ => Back::Left,
+        _ => KeyRollback::Skipped,
     }
 }
 
 /// The lease that a key is made with; none when the one that it had has ended. Each is asked for once.
-async fn lease_of(
+async fn restored_lease(
     client: &MemberClient,
-    record: &Record,
-    living: &mut BTreeMap<i64, bool>,
+    record: &KeyRecord,
+    live_leases: &mut BTreeMap<i64, bool>,
 ) -> Result<Option<PutLease>, EtcdError> {
     let Some(lease) = record.lease.map(|lease| lease.0.cast_signed()) else { return Ok(Some(PutLease::None)) };
-    let lives = match living.get(&lease) {
-        Some(lives) => *lives,
-        None => client.lease(lease, false, ANSWER).await?.ttl > 0,
+    let is_live = match live_leases.get(&lease) {
+        Some(is_live) => *is_live,
+        None => client.lease(lease, false, REQUEST_TIMEOUT).await?.ttl > 0,
     };
-    living.insert(lease, lives);
-    Ok(lives.then_some(PutLease::Of(lease)))
+    live_leases.insert(lease, is_live);
+    Ok(is_live.then_some(PutLease::Id(lease)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use quorate_domain::{LeaseId, keys::Key};
-    use quorate_testkit::etcd::{CALL, EtcdCluster};
+    use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster};
 
-    fn record(value: &str) -> Record {
-        Record { key: Key::raw("/a/x"), value: value.into(), ..Record::default() }
+    fn record(value: &str) -> KeyRecord {
+        KeyRecord { key: Key::raw("/a/x"), value: value.into(), ..KeyRecord::default() }
     }
 
     fn pair(value: &str) -> Pair {
@@ -153,34 +153,43 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_as_the_put_left_it_is_put_back() {
+    fn rollback_restores_only_keys_unchanged_since_the_put() {
         let put = record("new");
-        assert!(matches!(back(&put, Some(&record("old")), Some(&pair("new"))), Back::Write(Write::Put { .. }, 7)));
-        assert!(matches!(back(&put, None, Some(&pair("new"))), Back::Write(Write::Delete { .. }, 7)));
-        assert!(matches!(back(&put, Some(&record("old")), Some(&pair("old"))), Back::Already));
-        assert!(matches!(back(&put, Some(&record("new")), Some(&pair("new"))), Back::Already), "it was so before");
-        assert!(matches!(back(&put, Some(&record("old")), Some(&pair("third"))), Back::Left));
-        assert!(matches!(back(&put, Some(&record("old")), None), Back::Left), "somebody deleted it since");
-        assert!(matches!(back(&put, None, None), Back::Already));
+        assert!(matches!(
+            key_rollback(&put, Some(&record("old")), Some(&pair("new"))),
+            KeyRollback::Write(Write::Put { .. }, 7)
+        ));
+        assert!(matches!(key_rollback(&put, None, Some(&pair("new"))), KeyRollback::Write(Write::Delete { .. }, 7)));
+        assert!(matches!(key_rollback(&put, Some(&record("old")), Some(&pair("old"))), KeyRollback::Unchanged));
+        assert!(
+            matches!(key_rollback(&put, Some(&record("new")), Some(&pair("new"))), KeyRollback::Unchanged),
+            "it was so before"
+        );
+        assert!(matches!(key_rollback(&put, Some(&record("old")), Some(&pair("third"))), KeyRollback::Skipped));
+        assert!(
+            matches!(key_rollback(&put, Some(&record("old")), None), KeyRollback::Skipped),
+            "somebody deleted it since"
+        );
+        assert!(matches!(key_rollback(&put, None, None), KeyRollback::Unchanged));
     }
 
     #[tokio::test]
-    async fn a_deletion_that_is_taken_back_makes_no_key_whose_lease_has_ended() {
+    async fn delete_rollback_skips_keys_with_an_expired_lease() {
         let etcd = EtcdCluster::start(1).await;
         let client = etcd.client(0);
-        let lives = client.grant_lease(3600, CALL).await.expect("a lease");
-        let ended = client.grant_lease(3600, CALL).await.expect("a lease");
-        client.revoke_lease(ended, CALL).await.expect("ended");
-        let of = |key: &str, lease: Option<i64>| Record {
+        let live = client.grant_lease(3600, CALL_TIMEOUT).await.expect("a lease");
+        let revoked = client.grant_lease(3600, CALL_TIMEOUT).await.expect("a lease");
+        client.revoke_lease(revoked, CALL_TIMEOUT).await.expect("ended");
+        let leased = |key: &str, lease: Option<i64>| KeyRecord {
             key: Key::raw(key),
             lease: lease.map(|id| LeaseId(id.cast_unsigned())),
             ..record("x")
         };
-        let batch = [of("/a", None), of("/lock/1", Some(ended)), of("/lock/2", Some(lives))];
-        let how = How::Put(Putting { mode: ImportMode::Skip, revision: None, leases: true });
-        let planned = how.plan(&client, &batch).await.expect("a plan");
+        let batch = [leased("/a", None), leased("/lock/1", Some(revoked)), leased("/lock/2", Some(live))];
+        let action = BatchAction::Put(PutOptions { mode: ImportMode::Skip, revision: None, restore_leases: true });
+        let planned = action.plan(&client, &batch).await.expect("a plan");
         let put = |key: &str, lease| Write::Put { key: key.into(), value: b"x".to_vec(), lease };
-        assert_eq!(planned.change.writes, [put("/a", PutLease::None), put("/lock/2", PutLease::Of(lives))]);
-        assert_eq!((planned.already, planned.left), (0, 1));
+        assert_eq!(planned.change.writes, [put("/a", PutLease::None), put("/lock/2", PutLease::Id(live))]);
+        assert_eq!((planned.unchanged, planned.skipped), (0, 1));
     }
 }

@@ -5,46 +5,46 @@ use crate::context::Inventory;
 use quorate_domain::{KeyFileId, keys::Key};
 use quorate_keys::{
     bulk::{self, PartWriter},
-    files::Record,
+    files::KeyRecord,
 };
 use secrecy::{ExposeSecret, SecretString};
 use std::{collections::VecDeque, sync::Arc};
 
 /// A file that is read from its beginning.
-pub(super) struct Cursor {
+pub(super) struct KeyFileReader {
     inventory: Arc<dyn Inventory>,
     id: KeyFileId,
     parts: u32,
-    next: u32,
-    keys: u64,
-    records: VecDeque<Record>,
-    batches: VecDeque<Vec<Record>>,
+    next_part: u32,
+    key_count: u64,
+    records: VecDeque<KeyRecord>,
+    batches: VecDeque<Vec<KeyRecord>>,
 }
 
-impl Cursor {
+impl KeyFileReader {
     /// Opens it; none when it is not kept.
     pub(super) async fn open(inventory: &Arc<dyn Inventory>, id: &KeyFileId) -> Result<Option<Self>, String> {
-        let Some(kept) = inventory.key_file(id).await? else { return Ok(None) };
+        let Some(stored) = inventory.key_file(id).await? else { return Ok(None) };
         Ok(Some(Self {
             inventory: inventory.clone(),
             id: id.clone(),
-            parts: kept.parts,
-            next: 0,
-            keys: kept.file.keys.0,
+            parts: stored.parts,
+            next_part: 0,
+            key_count: stored.file.keys.0,
             records: VecDeque::new(),
             batches: VecDeque::new(),
         }))
     }
 
     /// How many keys it has.
-    pub(super) fn keys(&self) -> u64 {
-        self.keys
+    pub(super) fn key_count(&self) -> u64 {
+        self.key_count
     }
 
     /// The next records, as many as fit into one transaction.
-    pub(super) async fn batch(&mut self) -> Result<Option<Vec<Record>>, String> {
+    pub(super) async fn next_batch(&mut self) -> Result<Option<Vec<KeyRecord>>, String> {
         while self.batches.is_empty() {
-            match self.part().await? {
+            match self.read_part().await? {
                 Some(records) => self.batches = bulk::batches(records).into(),
                 None => return Ok(None),
             }
@@ -53,9 +53,9 @@ impl Cursor {
     }
 
     /// The next record, if it is of this key.
-    pub(super) async fn take(&mut self, key: &Key) -> Result<Option<Record>, String> {
+    pub(super) async fn next_if_key(&mut self, key: &Key) -> Result<Option<KeyRecord>, String> {
         while self.records.is_empty() {
-            match self.part().await? {
+            match self.read_part().await? {
                 Some(records) => self.records = records.into(),
                 None => return Ok(None),
             }
@@ -63,48 +63,48 @@ impl Cursor {
         Ok(self.records.pop_front_if(|record| record.key == *key))
     }
 
-    async fn part(&mut self) -> Result<Option<Vec<Record>>, String> {
-        if self.next >= self.parts {
+    async fn read_part(&mut self) -> Result<Option<Vec<KeyRecord>>, String> {
+        if self.next_part >= self.parts {
             return Ok(None);
         }
-        let part = self.inventory.key_file_part(&self.id, self.next).await?;
-        self.next += 1;
-        bulk::records_of(part.expose_secret()).map(Some).map_err(|error| format!("cannot read {}: {error}", self.id))
+        let part = self.inventory.key_file_part(&self.id, self.next_part).await?;
+        self.next_part += 1;
+        bulk::parse_part(part.expose_secret()).map(Some).map_err(|error| format!("cannot read {}: {error}", self.id))
     }
 }
 
 /// A file that is being written.
-pub(super) struct NewFile {
+pub(super) struct KeyFileWriter {
     inventory: Arc<dyn Inventory>,
     id: KeyFileId,
     writer: PartWriter,
     parts: u32,
 }
 
-impl NewFile {
+impl KeyFileWriter {
     pub(super) fn new(inventory: &Arc<dyn Inventory>, id: KeyFileId) -> Result<Self, String> {
         let writer = PartWriter::new().map_err(|error| error.to_string())?;
         Ok(Self { inventory: inventory.clone(), id, writer, parts: 0 })
     }
 
-    pub(super) async fn record(&mut self, record: Record) -> Result<(), String> {
-        match self.writer.record(&record).map_err(|error| error.to_string())? {
-            Some(part) => self.part(part).await,
+    pub(super) async fn append(&mut self, record: KeyRecord) -> Result<(), String> {
+        match self.writer.write_record(&record).map_err(|error| error.to_string())? {
+            Some(part) => self.store_part(part).await,
             None => Ok(()),
         }
     }
 
     /// Ends it: its id, and how many keys it has.
-    pub(super) async fn end(mut self) -> Result<(KeyFileId, u64), String> {
-        if let Some(part) = self.writer.rest() {
-            self.part(part).await?;
+    pub(super) async fn finish(mut self) -> Result<(KeyFileId, u64), String> {
+        if let Some(part) = self.writer.take_last_part() {
+            self.store_part(part).await?;
         }
         let (bytes, keys) = (self.writer.bytes(), self.writer.keys());
-        self.inventory.end_key_file(&self.id, self.parts, (bytes, keys), &self.writer.prefix()).await?;
+        self.inventory.finish_key_file(&self.id, self.parts, (bytes, keys), &self.writer.prefix()).await?;
         Ok((self.id, keys))
     }
 
-    async fn part(&mut self, part: String) -> Result<(), String> {
+    async fn store_part(&mut self, part: String) -> Result<(), String> {
         self.inventory.add_key_file_part(&self.id, self.parts, SecretString::from(part)).await?;
         self.parts += 1;
         Ok(())

@@ -1,61 +1,64 @@
 //! How far a step is, in lines of output. Invariant: counts only; no key and no value is told.
 
-use super::{Halt, Work};
-use crate::executor::SAID_EVERY;
+use super::{BulkError, BulkRun};
+use crate::executor::REPORT_INTERVAL;
 use quorate_domain::{
-    operation::{Counted, thousands},
-    wide::Wide,
+    json_u64::JsonU64,
+    operation::{StepProgress, format_thousands},
 };
 use std::time::Instant;
 
 /// What became of the keys of a step so far.
 #[derive(Default)]
 pub(super) struct Tally {
-    pub(super) done: u64,
-    pub(super) already: u64,
-    pub(super) left: u64,
-    pub(super) of: u64,
-    said: Option<Instant>,
+    pub(super) applied: u64,
+    pub(super) unchanged: u64,
+    pub(super) skipped: u64,
+    pub(super) total: u64,
+    reported_at: Option<Instant>,
 }
 
-impl Work<'_> {
-    pub(super) fn progress(&mut self, doing: &str) {
+impl BulkRun<'_> {
+    pub(super) fn report_progress(&mut self, verb: &str) {
         let now = Instant::now();
-        if self.tally.said.is_some_and(|at| now.duration_since(at) < SAID_EVERY) {
+        if self.tally.reported_at.is_some_and(|at| now.duration_since(at) < REPORT_INTERVAL) {
             return;
         }
-        self.tally.said = Some(now);
-        let (done, of) = self.through();
-        self.executor.report_progress(self.place, Counted { doing: doing.to_owned(), done: Wide(done), of: Wide(of) });
+        self.tally.reported_at = Some(now);
+        let (processed, total) = self.processed_and_total();
+        self.executor.report_progress(
+            self.location,
+            StepProgress { label: verb.to_owned(), done: JsonU64(processed), total: JsonU64(total) },
+        );
     }
 
-    fn through(&self) -> (u64, u64) {
-        let done = self.tally.done + self.tally.already + self.tally.left;
-        (done, self.tally.of.max(done))
+    fn processed_and_total(&self) -> (u64, u64) {
+        let processed = self.tally.applied + self.tally.unchanged + self.tally.skipped;
+        (processed, self.tally.total.max(processed))
     }
 
     /// Before each batch: whether it is still wanted.
     ///
     /// # Errors
     /// Somebody cancelled. What was done by now stays done, and an undo takes it back.
-    pub(super) async fn go_on(&self) -> Result<(), Halt> {
+    pub(super) async fn check_cancelled(&self) -> Result<(), BulkError> {
         if !(self.executor.task.cancelled)().await {
             return Ok(());
         }
-        let (done, of) = self.through();
-        let words = format!("cancelled after {} of {} keys", thousands(done), thousands(of));
-        self.executor.say(self.place, words);
-        Err(Halt::Cancelled)
+        let (processed, total) = self.processed_and_total();
+        let message = format!("cancelled after {} of {} keys", format_thousands(processed), format_thousands(total));
+        self.executor.print(self.location, message);
+        Err(BulkError::Cancelled)
     }
 
-    pub(super) fn say_end(&self, doing: &str, already: &str, left: &str) {
-        let Tally { done, already: were, left: stay, .. } = &self.tally;
-        let parts = [(done, doing), (were, already), (stay, left)];
-        let words: Vec<String> = parts
+    pub(super) fn print_summary(&self, done_label: &str, unchanged_label: &str, skipped_label: &str) {
+        let Tally { applied: done, unchanged, skipped, .. } = &self.tally;
+        let parts = [(done, done_label), (unchanged, unchanged_label), (skipped, skipped_label)];
+        let labels: Vec<String> = parts
             .into_iter()
-            .filter(|(count, words)| **count > 0 || *words == doing)
-            .map(|(count, words)| format!("{} {words}", thousands(*count)))
+            .filter(|(count, labels)| **count > 0 || *labels == done_label)
+            .map(|(count, labels)| format!("{} {labels}", format_thousands(*count)))
             .collect();
-        self.executor.say(self.place, format!("keys: {}", words.join(", ")));
+        self.executor.print(self.location, format!("keys: {}", labels.join(", ")));
     }
 }

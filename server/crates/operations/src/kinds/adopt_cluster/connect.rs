@@ -1,6 +1,6 @@
 //! The first connection to a cluster that is being adopted, and the choice between direct access and SSH tunnels.
 
-use super::look::{DEADLINE, silence};
+use super::inspect::{DEADLINE, status_error};
 use crate::{
     context::Planner,
     discover::Locator,
@@ -11,7 +11,7 @@ use futures::future::join_all;
 use quorate_domain::{
     HostId,
     adopt::{AdoptParams, client_urls},
-    cluster::{Reach, Scheme, client_url, is_local_url},
+    cluster::{ConnectionMode, Scheme, client_url, is_local_url},
     host::HostSummary,
     names::split_url,
 };
@@ -19,7 +19,7 @@ use quorate_etcd::{MemberClient, StatusReply};
 use std::time::Duration;
 use tokio::{net::TcpStream, time::timeout};
 
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The cluster without its members.
 pub(super) fn target(params: &AdoptParams) -> ClusterTarget {
@@ -37,9 +37,10 @@ pub(super) async fn first_member(
         && params.endpoint.is_empty()
     {
         let host = hosts.iter().find(|h| h.id == *id).ok_or_else(|| PlanError::field("host", "Host not found"))?;
-        params.endpoint = endpoint_on(locator, host).await.map_err(|why| PlanError::field("host", why))?;
+        params.endpoint = endpoint_on(locator, host).await.map_err(|reason| PlanError::field("host", reason))?;
     }
-    let (client, status) = connect(planner, locator, params).await.map_err(|why| PlanError::field("endpoint", why))?;
+    let (client, status) =
+        connect(planner, locator, params).await.map_err(|reason| PlanError::field("endpoint", reason))?;
     params.endpoint.clone_from(&client.endpoint().url);
     Ok((client, status))
 }
@@ -63,7 +64,7 @@ async fn connect(
     params: &AdoptParams,
 ) -> Result<(MemberClient, StatusReply), String> {
     let tls = match &params.access {
-        Some(id) => planner.inventory.access(id).await?.has_tls(),
+        Some(id) => planner.inventory.credentials(id).await?.has_tls(),
         None => false,
     };
     let urls = client_urls(&params.endpoint, if tls { Scheme::Https } else { Scheme::Http })?;
@@ -77,7 +78,7 @@ async fn connect(
     let mut target = target(params);
     let mut direct_error = None;
     // With a host, a loopback URL means that host and not the console's machine.
-    if params.reach == Reach::Direct && !(params.host.is_some() && urls.iter().any(|url| is_local_url(url))) {
+    if params.reach == ConnectionMode::Direct && !(params.host.is_some() && urls.iter().any(|url| is_local_url(url))) {
         target.members = urls.iter().map(|url| seed(url, None)).collect();
         match first_responding(planner, &target).await {
             Ok(connected) => return Ok(connected),
@@ -87,7 +88,7 @@ async fn connect(
     let locations = locator.locate(&urls.iter().map(|url| vec![url.clone()]).collect::<Vec<_>>()).await;
     let hosts = locations.into_iter().map(|location| location.map(|l| l.host.id).or(params.host.clone()));
     target.members = urls.iter().zip(hosts).map(|(url, host)| seed(url, host)).collect();
-    target.reach = Reach::Ssh;
+    target.reach = ConnectionMode::Ssh;
     let has_host = target.members.iter().any(|member| member.host.is_some());
     first_responding(planner, &target).await.map_err(|error| match direct_error {
         Some(direct) if has_host && direct != error => format!("{direct}. Through the SSH tunnel: {error}"),
@@ -98,7 +99,7 @@ async fn connect(
 
 /// The order of the members decides, so that plans are repeatable.
 async fn first_responding(planner: &Planner, target: &ClusterTarget) -> Result<(MemberClient, StatusReply), String> {
-    let attempts = join_all(target.members.iter().map(|seed| attempt(planner, target, seed))).await;
+    let attempts = join_all(target.members.iter().map(|seed| try_connect(planner, target, seed))).await;
     let mut errors = Vec::new();
     for (seed, attempt) in target.members.iter().zip(attempts) {
         match attempt {
@@ -110,7 +111,7 @@ async fn first_responding(planner: &Planner, target: &ClusterTarget) -> Result<(
     Err(errors.join("; "))
 }
 
-async fn attempt(
+async fn try_connect(
     planner: &Planner,
     target: &ClusterTarget,
     seed: &MemberTarget,
@@ -122,17 +123,18 @@ async fn attempt(
 
 /// Whether more members respond through SSH tunnels than accept a direct connection.
 pub(super) async fn tunnel_reaches_more(planner: &Planner, target: &ClusterTarget) -> bool {
-    let direct = join_all(target.members.iter().map(accepts)).await.into_iter().filter(|open| *open).count();
+    let direct =
+        join_all(target.members.iter().map(accepts_direct_connection)).await.into_iter().filter(|open| *open).count();
     if target.members.iter().filter(|member| member.host.is_some()).count() <= direct {
         return false;
     }
-    let tunnels = ClusterTarget { reach: Reach::Ssh, ..target.clone() };
-    let silent = join_all(tunnels.members.iter().map(|member| silence(planner, &tunnels, member))).await;
-    silent.iter().filter(|why| why.is_none()).count() > direct
+    let tunnels = ClusterTarget { reach: ConnectionMode::Ssh, ..target.clone() };
+    let errors = join_all(tunnels.members.iter().map(|member| status_error(planner, &tunnels, member))).await;
+    errors.iter().filter(|error| error.is_none()).count() > direct
 }
 
-async fn accepts(member: &MemberTarget) -> bool {
+async fn accepts_direct_connection(member: &MemberTarget) -> bool {
     let Ok(address) = split_url(&member.client_url) else { return false };
-    let on_its_host_only = member.host.is_some() && is_local_url(&member.client_url);
-    !on_its_host_only && matches!(timeout(CONNECT, TcpStream::connect(address)).await, Ok(Ok(_)))
+    let loopback_only = member.host.is_some() && is_local_url(&member.client_url);
+    !loopback_only && matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)))
 }

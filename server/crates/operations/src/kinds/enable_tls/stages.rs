@@ -2,7 +2,7 @@
 
 use crate::{
     certificates::{Side, managed_settings},
-    config::{Change, MemberConfig},
+    config::{MemberConfig, SettingChange},
 };
 
 const CLIENT_LISTENERS: [&str; 2] = ["listen-client-urls", "listen-client-http-urls"];
@@ -11,50 +11,55 @@ const CLIENT_LISTENERS: [&str; 2] = ["listen-client-urls", "listen-client-http-u
 pub(super) struct Stages {
     /// It has TLS files and listens for both kinds of client. It still advertises HTTP, because Patroni and other clients
     /// that discover members switch to the advertised URLs, with or without a certificate.
-    pub both: MemberConfig,
+    pub dual_protocol: MemberConfig,
     /// Its peer URL uses HTTPS.
-    pub peers: MemberConfig,
+    pub peer_tls: MemberConfig,
     /// It advertises and serves only HTTPS.
-    pub closed: MemberConfig,
+    pub https_only: MemberConfig,
 }
 
 impl Stages {
     /// `advertised` are the client URLs in the member list. `peer_url` and `initial_cluster` are the final values.
-    pub fn of(
+    pub fn new(
         config: &MemberConfig,
         advertised: &[String],
         peer_url: &str,
         initial_cluster: &str,
     ) -> Result<Self, String> {
         let side_of = |name: &str| if name.starts_with("peer-") { Side::Peer } else { Side::Client };
-        let mut first: Vec<Change> = managed_settings();
-        first.retain(|(name, _)| !uses_tls(config, side_of(name)));
-        let mut last: Vec<Change> = Vec::new();
+        let mut dual_changes: Vec<SettingChange> = managed_settings();
+        dual_changes.retain(|(name, _)| !uses_tls(config, side_of(name)));
+        let mut https_only_changes: Vec<SettingChange> = Vec::new();
         for name in CLIENT_LISTENERS {
             let present = urls(config, name);
             if present.iter().any(|url| is_plain(url)) {
                 let secure: Vec<String> = present.iter().map(|url| https(url)).collect();
-                first.push((name, list(present.iter().chain(&secure))));
-                last.push((name, list(&secure)));
+                dual_changes.push((name, join_urls(present.iter().chain(&secure))));
+                https_only_changes.push((name, join_urls(&secure)));
             }
         }
         if advertised.iter().any(|url| is_plain(url)) {
             // etcd requires this setting once a listener is set.
             if config.get("advertise-client-urls").is_none() {
-                first.push(("advertise-client-urls", list(advertised)));
+                dual_changes.push(("advertise-client-urls", join_urls(advertised)));
             }
-            last.push(("advertise-client-urls", list(&advertised.iter().map(|url| https(url)).collect::<Vec<_>>())));
+            https_only_changes.push((
+                "advertise-client-urls",
+                join_urls(&advertised.iter().map(|url| https(url)).collect::<Vec<_>>()),
+            ));
         }
-        let mut second: Vec<Change> = Vec::new();
+        let mut peer_changes: Vec<SettingChange> = Vec::new();
         let listeners = urls(config, "listen-peer-urls");
         if listeners.iter().any(|url| is_plain(url)) {
-            second.push(("listen-peer-urls", list(&listeners.iter().map(|url| https(url)).collect::<Vec<_>>())));
-            second.push(("initial-advertise-peer-urls", Some(peer_url.to_owned())));
-            second.extend(config.get("initial-cluster").map(|_| ("initial-cluster", Some(initial_cluster.to_owned()))));
+            peer_changes
+                .push(("listen-peer-urls", join_urls(&listeners.iter().map(|url| https(url)).collect::<Vec<_>>())));
+            peer_changes.push(("initial-advertise-peer-urls", Some(peer_url.to_owned())));
+            peer_changes
+                .extend(config.get("initial-cluster").map(|_| ("initial-cluster", Some(initial_cluster.to_owned()))));
         }
-        let both = config.with(&first)?;
-        let peers = both.with(&second)?;
-        Ok(Self { closed: peers.with(&last)?, both, peers })
+        let both = config.with(&dual_changes)?;
+        let peers = both.with(&peer_changes)?;
+        Ok(Self { https_only: peers.with(&https_only_changes)?, dual_protocol: both, peer_tls: peers })
     }
 }
 
@@ -85,7 +90,7 @@ pub(super) fn https(url: &str) -> String {
 }
 
 /// A setting's value, without duplicates.
-fn list<'a>(urls: impl IntoIterator<Item = &'a String>) -> Option<String> {
+fn join_urls<'a>(urls: impl IntoIterator<Item = &'a String>) -> Option<String> {
     let mut distinct: Vec<&str> = Vec::new();
     for url in urls {
         if !distinct.contains(&url.as_str()) {
@@ -100,16 +105,16 @@ mod tests {
     use super::*;
 
     fn stages(config: &MemberConfig, advertised: &str) -> Stages {
-        Stages::of(config, &[advertised.to_owned()], "https://db1:2380", "a=https://db1:2380").expect("editable")
+        Stages::new(config, &[advertised.to_owned()], "https://db1:2380", "a=https://db1:2380").expect("editable")
     }
 
     #[test]
     fn https_is_served_first_and_advertised_last() {
-        let config = MemberConfig::of_environment(
+        let config = MemberConfig::from_environment(
             "ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379,unix://s:0\nETCD_ADVERTISE_CLIENT_URLS=http://db1:2379\n\
              ETCD_LISTEN_PEER_URLS=http://0.0.0.0:2380\n",
         );
-        let Stages { both, peers, closed } = stages(&config, "http://db1:2379");
+        let Stages { dual_protocol: both, peer_tls: peers, https_only: closed } = stages(&config, "http://db1:2379");
         assert_eq!(both.get("listen-client-urls"), Some("http://0.0.0.0:2379,unix://s:0,https://0.0.0.0:2379"));
         assert_eq!(both.get("listen-peer-urls"), Some("http://0.0.0.0:2380"));
         assert_eq!(peers.get("listen-peer-urls"), Some("https://0.0.0.0:2380"));
@@ -120,10 +125,11 @@ mod tests {
     }
 
     #[test]
-    fn a_side_that_uses_tls_keeps_its_files() {
-        let config =
-            MemberConfig::of_environment("ETCD_LISTEN_CLIENT_URLS=https://10.0.0.1:2379\nETCD_CERT_FILE=/pki/a.crt\n");
-        let Stages { both, peers, closed } = stages(&config, "https://db1:2379");
+    fn side_that_already_uses_tls_keeps_its_files() {
+        let config = MemberConfig::from_environment(
+            "ETCD_LISTEN_CLIENT_URLS=https://10.0.0.1:2379\nETCD_CERT_FILE=/pki/a.crt\n",
+        );
+        let Stages { dual_protocol: both, peer_tls: peers, https_only: closed } = stages(&config, "https://db1:2379");
         assert_eq!((both.get("cert-file"), both.get("client-cert-auth")), (Some("/pki/a.crt"), None));
         assert_eq!(peers.get("listen-peer-urls"), Some("https://localhost:2380"));
         assert!(both.get("peer-cert-file").is_some() && peers == closed);

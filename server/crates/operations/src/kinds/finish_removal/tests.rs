@@ -12,106 +12,115 @@ fn task() -> HostTask {
         host: host(3).id,
         cluster: ClusterId::from_random([9; 10]),
         token: "20261125-ab12cd34".into(),
-        left_by: OperationId::from_random([1; 10]),
+        created_by_operation: OperationId::from_random([1; 10]),
         ..quorate_domain::fixtures::host_task()
     }
 }
 
-fn seen(conf: Option<&str>, data: bool) -> Result<Found, String> {
-    let (config, own_tokens) = (conf.map(MemberConfig::of_yaml), Vec::new());
-    Ok(Found { config, data, serving: false, held: false, own_tokens })
+fn leftover(conf: Option<&str>, has_data: bool) -> Result<LeftoverState, String> {
+    let (config, earlier_tokens) = (conf.map(MemberConfig::from_yaml), Vec::new());
+    Ok(LeftoverState { config, has_data, serving: false, held: false, earlier_tokens })
 }
 
-fn plan_of(found: &Result<Found, String>, listed: &Listed) -> Plan {
+fn plan_for(state: &Result<LeftoverState, String>, membership: &MembershipStatus) -> Plan {
     let params = FinishRemovalParams { task: task().id };
-    compose(&params, &task(), found, listed)
+    plan_for_task(&params, &task(), state, membership)
 }
 
-fn compose(params: &FinishRemovalParams, task: &HostTask, found: &Result<Found, String>, listed: &Listed) -> Plan {
-    super::compose(params, task, HostPart::from(task), &host(3), found, listed).expect("a plan")
+fn plan_for_task(
+    params: &FinishRemovalParams,
+    task: &HostTask,
+    state: &Result<LeftoverState, String>,
+    membership: &MembershipStatus,
+) -> Plan {
+    super::build_plan(params, task, HostCleanup::from(task), &host(3), state, membership).expect("a plan")
 }
 
 /// The host of the third of three is back.
 pub(crate) fn sample_plan() -> Plan {
-    plan_of(&seen(Some(CONF), true), &Listed::No)
+    plan_for(&leftover(Some(CONF), true), &MembershipStatus::NotMember)
 }
 
 #[test]
-fn the_removed_member_is_stopped_and_its_data_kept_and_the_cluster_is_not_claimed() {
+fn stops_the_removed_member_keeps_data_and_claims_no_cluster() {
     let plan = sample_plan();
     assert!(plan.checks.iter().all(|c| c.verdict == Verdict::Pass), "{:?}", plan.checks);
     assert_eq!((plan.cluster, plan.cluster_name.as_str(), plan.confirm), (None, "", None));
     assert_eq!(plan.hosts, [host(3).id]);
-    let done = serde_json::to_string(&plan.steps[0].lanes[0].actions).expect("json");
-    assert!(done.contains("disable") && done.contains("aside-20261125-ab12cd34"), "{done}");
-    assert!(!done.contains("\"rm\""), "{done}");
+    let json = serde_json::to_string(&plan.steps[0].lanes[0].actions).expect("json");
+    assert!(json.contains("disable") && json.contains("aside-20261125-ab12cd34"), "{json}");
+    assert!(!json.contains("\"rm\""), "{json}");
     assert!(matches!(&plan.steps[0].lanes[0].actions[0].effect, Effect::Guard { .. }));
-    assert!(matches!(&plan.steps[1].lanes[0].actions[0].effect, Effect::CloseHostTask(part) if part.member == "lab3"));
+    assert!(
+        matches!(&plan.steps[1].lanes[0].actions[0].effect, Effect::CloseHostTask(cleanup) if cleanup.member == "lab3")
+    );
 }
 
 #[test]
-fn what_may_be_somebody_elses_is_left_to_a_person() {
+fn rejects_an_etcd_that_may_belong_to_another_cluster() {
     let other_name = CONF.replace("lab3", "db1");
     let other_url = CONF.replace("10.77.0.13", "10.77.0.99");
     let other_dir = CONF.replace("/var/lib/etcd", "/srv/etcd");
     for conf in [&other_name, &other_url, &other_dir] {
-        assert!(!plan_of(&seen(Some(conf), true), &Listed::No).startable(), "{conf}");
+        assert!(!plan_for(&leftover(Some(conf), true), &MembershipStatus::NotMember).can_start(), "{conf}");
     }
-    assert!(!plan_of(&seen(None, true), &Listed::No).startable(), "data of nobody knows whom");
-    assert!(plan_of(&seen(None, false), &Listed::No).startable(), "a host that was set up anew");
-    assert!(!plan_of(&Err("no route to the host".into()), &Listed::No).startable());
-    let mut serving = seen(Some(CONF), true).expect("seen");
+    assert!(!plan_for(&leftover(None, true), &MembershipStatus::NotMember).can_start(), "data of nobody knows whom");
+    assert!(plan_for(&leftover(None, false), &MembershipStatus::NotMember).can_start(), "a host that was set up anew");
+    assert!(!plan_for(&Err("no route to the host".into()), &MembershipStatus::NotMember).can_start());
+    let mut serving = leftover(Some(CONF), true).expect("seen");
     serving.serving = true;
-    assert!(!plan_of(&Ok(serving), &Listed::No).startable(), "whoever serves was not removed");
-    let found = seen(Some(&format!("{CONF}initial-cluster-token: 'new'\n")), true);
-    let (params, of) =
+    assert!(!plan_for(&Ok(serving), &MembershipStatus::NotMember).can_start(), "whoever serves was not removed");
+    let state = leftover(Some(&format!("{CONF}initial-cluster-token: 'new'\n")), true);
+    let (params, task_with_token) =
         (FinishRemovalParams { task: task().id }, |token: &str| HostTask { cluster_token: token.into(), ..task() });
-    let plan = |token| compose(&params, &of(token), &found, &Listed::No);
-    assert!(plan("new").startable() && !plan("old").startable(), "a new cluster from the same file");
+    let plan = |token| plan_for_task(&params, &task_with_token(token), &state, &MembershipStatus::NotMember);
+    assert!(plan("new").can_start() && !plan("old").can_start(), "a new cluster from the same file");
 }
 
 #[test]
-fn after_a_rescue_the_old_etcd_is_stopped_even_where_it_serves_and_nobody_elses_is() {
-    let fence = HostTask { rescued: true, cluster_token: "old".into(), ..task() };
+fn fencing_after_rescue_stops_only_the_old_etcd_even_if_serving() {
+    let fence = HostTask { fences_member: true, cluster_token: "old".into(), ..task() };
     let params = FinishRemovalParams { task: task().id };
-    let plan = |conf: &str, listed: &Listed| {
-        let found = seen(Some(conf), true).map(|found| Found { serving: true, ..found });
-        compose(&params, &fence, &found, listed)
+    let plan = |conf: &str, membership: &MembershipStatus| {
+        let state = leftover(Some(conf), true).map(|state| LeftoverState { serving: true, ..state });
+        plan_for_task(&params, &fence, &state, membership)
     };
-    let own = format!("{CONF}initial-cluster-token: 'old'\n");
-    for listed in [Listed::No, Listed::Unknown("nobody answers".into())] {
-        let plan = plan(&own, &listed);
+    let own_conf = format!("{CONF}initial-cluster-token: 'old'\n");
+    for membership in [MembershipStatus::NotMember, MembershipStatus::Unknown("nobody answers".into())] {
+        let plan = plan(&own_conf, &membership);
         assert!(plan.checks.iter().all(|c| c.verdict == Verdict::Pass), "{:?}", plan.checks);
     }
-    assert!(!plan(&own, &Listed::Again).startable(), "it was added again");
-    assert!(!plan(&format!("{CONF}initial-cluster-token: 'new'\n"), &Listed::No).startable());
+    assert!(!plan(&own_conf, &MembershipStatus::Rejoined).can_start(), "it was added again");
+    assert!(!plan(&format!("{CONF}initial-cluster-token: 'new'\n"), &MembershipStatus::NotMember).can_start());
 }
 
 #[test]
-fn a_fence_knows_the_tokens_that_the_cluster_had_before_and_nobody_elses() {
-    let fence = HostTask { rescued: true, cluster_token: "second".into(), ..task() };
+fn fencing_accepts_only_the_clusters_earlier_tokens() {
+    let fence = HostTask { fences_member: true, cluster_token: "second".into(), ..task() };
     let params = FinishRemovalParams { task: task().id };
     let plan = |token: &str| {
-        let found = seen(Some(&format!("{CONF}initial-cluster-token: '{token}'\n")), true);
-        let found = found.map(|found| Found { own_tokens: vec!["first".into()], ..found });
-        compose(&params, &fence, &found, &Listed::No)
+        let state = leftover(Some(&format!("{CONF}initial-cluster-token: '{token}'\n")), true);
+        let state = state.map(|state| LeftoverState { earlier_tokens: vec!["first".into()], ..state });
+        plan_for_task(&params, &fence, &state, &MembershipStatus::NotMember)
     };
-    assert!(plan("second").startable() && plan("first").startable(), "of an earlier rescue of this cluster");
-    assert!(!plan("another").startable(), "a cluster that somebody made anew there");
+    assert!(plan("second").can_start() && plan("first").can_start(), "of an earlier rescue of this cluster");
+    assert!(!plan("another").can_start(), "a cluster that somebody made anew there");
 }
 
 #[test]
-fn what_held_the_removed_etcd_goes_with_it() {
-    let plan = |held| plan_of(&seen(Some(CONF), true).map(|found| Found { held, ..found }), &Listed::No);
+fn lifts_the_hold_of_the_removed_member() {
+    let plan = |held| {
+        plan_for(&leftover(Some(CONF), true).map(|state| LeftoverState { held, ..state }), &MembershipStatus::NotMember)
+    };
     let lifts = |plan: &Plan| serde_json::to_string(&plan.steps[0]).expect("json").contains("quorate-hold");
     assert!(lifts(&plan(true)) && !lifts(&plan(false)));
 }
 
 #[test]
-fn a_member_that_is_back_in_its_cluster_is_left_running() {
-    let found = || seen(Some(CONF), true);
-    assert!(!plan_of(&found(), &Listed::Again).startable());
-    assert!(!plan_of(&found(), &Listed::Unknown("no quorum".into())).startable());
-    let unmanaged = plan_of(&found(), &Listed::Unmanaged);
-    assert!(unmanaged.startable() && unmanaged.checks.iter().any(|c| c.verdict == Verdict::Warn));
+fn rejoined_member_is_left_running() {
+    let state = || leftover(Some(CONF), true);
+    assert!(!plan_for(&state(), &MembershipStatus::Rejoined).can_start());
+    assert!(!plan_for(&state(), &MembershipStatus::Unknown("no quorum".into())).can_start());
+    let unmanaged = plan_for(&state(), &MembershipStatus::Unmanaged);
+    assert!(unmanaged.can_start() && unmanaged.checks.iter().any(|c| c.verdict == Verdict::Warn));
 }

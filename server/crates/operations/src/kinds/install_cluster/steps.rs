@@ -3,10 +3,10 @@
 use crate::{
     certificates,
     config::MemberConfig,
-    effect::{Action, ClusterTarget, Condition, Effect, NewCluster, PkiWork, Place, Run},
+    effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, NewCluster, PkiWork, Run},
     plan::{Lane, Step},
-    provision::{Provision, Site},
-    steps::{Part, accounts, service},
+    provision::{Provision, ProvisionHost},
+    steps::{ReversibleActions, accounts, service},
 };
 use quorate_domain::{
     cluster::Scheme,
@@ -19,45 +19,45 @@ const AGREE_SECONDS: u32 = 60;
 
 /// All steps.
 pub(super) fn build(params: &InstallParams, hosts: &Provision<'_>, target: &ClusterTarget) -> Vec<Step> {
-    let mut steps = hosts.until_configuration();
+    let mut steps = hosts.preparation_steps();
     steps.extend(certificate_authority(params, target));
     steps.push(write_files(params, hosts, target, InitialState::New));
     steps.extend(start(hosts, target));
-    steps.push(agreement(target));
-    steps.push(hosts.step("state_existing", "Set initial-cluster-state to existing", |site| {
-        site.lane(existing(site, params, target))
+    steps.push(agreement_step(target));
+    steps.push(hosts.step("state_existing", "Set initial-cluster-state to existing", |member_host| {
+        member_host.lane(set_state_existing(member_host, params, target))
     }));
-    steps.push(verify(&hosts.sites, params, target));
+    steps.push(verify_step(&hosts.hosts, params, target));
     steps.extend(hosts.remove_archives());
-    steps.push(registration(params, target));
+    steps.push(register_step(params, target));
     steps
 }
 
 /// All members answer.
-pub(in crate::kinds) fn agreement(target: &ClusterTarget) -> Step {
-    cluster_step("members_agree", "Wait for all members to agree on a leader", target, agree(target))
+pub(in crate::kinds) fn agreement_step(target: &ClusterTarget) -> Step {
+    cluster_step("members_agree", "Wait for all members to agree on a leader", target, wait_for_agreement(target))
 }
 
 /// The console takes the cluster over; undo forgets it.
-pub(in crate::kinds) fn registration(params: &InstallParams, target: &ClusterTarget) -> Step {
-    let mut last = cluster_step("register", "Add the cluster to the console", target, register(params, target));
-    for lane in &mut last.lanes {
+pub(in crate::kinds) fn register_step(params: &InstallParams, target: &ClusterTarget) -> Step {
+    let mut step = cluster_step("register", "Add the cluster to the console", target, register(params, target));
+    for lane in &mut step.lanes {
         lane.undo = vec![Effect::ForgetCluster { name: params.name.clone() }.into()];
     }
-    last
+    step
 }
 
 /// Creates the CA and the console's credentials, if the cluster uses TLS.
 pub(in crate::kinds) fn certificate_authority(params: &InstallParams, target: &ClusterTarget) -> Option<Step> {
     let (access, slot) = (target.access.clone().filter(|_| params.scheme == Scheme::Https)?, CaSlot::Current);
     let credentials =
-        PkiWork::ConsoleCredentials { access, issuer: Some(slot), trust: vec![slot], also: String::new() };
-    let part = Part {
+        PkiWork::ConsoleCredentials { access, issuer: Some(slot), trust: vec![slot], extra_pem: String::new() };
+    let actions = ReversibleActions {
         actions: vec![PkiWork::CreateCa { slot }.into(), credentials.into()],
         undo: vec![PkiWork::DiscardCa { slot }.into()],
     };
     let title = "Create the cluster's CA and the console's client certificate";
-    Some(Step::of("create_ca", title, vec![Lane::at(Place::Console, part)]))
+    Some(Step::new("create_ca", title, vec![Lane::new(LaneLocation::Console, actions)]))
 }
 
 /// Writes each member's configuration, unit and, with TLS, certificate.
@@ -72,17 +72,17 @@ pub(in crate::kinds) fn write_files(
         Scheme::Http => "Write etcd.conf, the systemd unit and its drop-in",
         Scheme::Https => "Write etcd.conf, the certificates, the systemd unit and its drop-in",
     };
-    hosts.step("write_files", title, |site| {
-        let mut files = hosts.standard_files(site, &conf(site, params, target, state));
+    hosts.step("write_files", title, |member_host| {
+        let mut files = hosts.standard_files(member_host, &render_conf(member_host, params, target, state));
         if tls {
-            let member = &params.members[site.index];
+            let member = &params.members[member_host.index];
             let mut names = vec![member.address.clone(), "127.0.0.1".into(), "localhost".into()];
             // Clients often connect by the name under which the host is registered.
-            names.extend(Some(site.host.address.clone()).filter(|address| !names.contains(address)));
+            names.extend(Some(member_host.host.address.clone()).filter(|address| !names.contains(address)));
             let user = accounts::USER;
             files = files.then(certificates::managed_files(&member.name, &names, user, user, &params.token));
         }
-        hosts.write_files(site, files)
+        hosts.write_files(member_host, files)
     })
 }
 
@@ -90,24 +90,35 @@ pub(in crate::kinds) fn write_files(
 /// waits a second for each that listens and does not answer yet. Members started in the same moment all wait for each other,
 /// so the one that is asked first starts a moment earlier (`isMemberBootstrapped` in etcd's server package).
 fn start(hosts: &Provision<'_>, target: &ClusterTarget) -> Vec<Step> {
-    let asked_first = |site: &&Site<'_>| &target.members[site.index].peer_url;
-    let Some(first) = hosts.sites.iter().min_by_key(asked_first).filter(|_| hosts.sites.len() > 1) else {
-        return vec![hosts.step("start", "Enable and start etcd", |site| hosts.start(site))];
+    let peer_url = |member_host: &&ProvisionHost<'_>| &target.members[member_host.index].peer_url;
+    let Some(first) = hosts.hosts.iter().min_by_key(peer_url).filter(|_| hosts.hosts.len() > 1) else {
+        return vec![hosts.step("start", "Enable and start etcd", |member_host| hosts.start(member_host))];
     };
-    let others = |site: &Site<'_>| if site.index == first.index { hosts.active(site) } else { hosts.start(site) };
+    let others = |member_host: &ProvisionHost<'_>| {
+        if member_host.index == first.index { hosts.wait_until_active(member_host) } else { hosts.start(member_host) }
+    };
     let title = format!("Enable and start etcd on {}", first.host.name);
     vec![
-        Step::of("start_first", title, vec![hosts.start_first(first)]),
+        Step::new("start_first", title, vec![hosts.start_until_wal_exists(first)]),
         hosts.step("start", "Enable and start etcd on the remaining hosts", others),
     ]
 }
 
 fn cluster_step(key: &str, title: &str, target: &ClusterTarget, action: Action) -> Step {
-    Step::of(key, title, vec![Lane::at(target.place(), Part { actions: vec![action], undo: Vec::new() })])
+    Step::new(
+        key,
+        title,
+        vec![Lane::new(target.location(), ReversibleActions { actions: vec![action], undo: Vec::new() })],
+    )
 }
 
-fn conf(site: &Site<'_>, params: &InstallParams, target: &ClusterTarget, state: InitialState) -> String {
-    let member = &target.members[site.index];
+fn render_conf(
+    member_host: &ProvisionHost<'_>,
+    params: &InstallParams,
+    target: &ClusterTarget,
+    state: InitialState,
+) -> String {
+    let member = &target.members[member_host.index];
     let compaction = params.auto_compaction_hours;
     let mut settings = vec![
         ("quota-backend-bytes".to_owned(), Setting::Number(params.quota.0)),
@@ -137,35 +148,43 @@ fn conf(site: &Site<'_>, params: &InstallParams, target: &ClusterTarget, state: 
         return plain;
     }
     // Editing the console's own YAML cannot fail. If it did, etcd would refuse https listeners without certificates.
-    let secured = MemberConfig::of_yaml(&plain).with(&certificates::managed_settings());
+    let secured = MemberConfig::from_yaml(&plain).with(&certificates::managed_settings());
     secured.map_or(plain, |config| config.main_file().text.clone())
 }
 
-fn agree(target: &ClusterTarget) -> Action {
+fn wait_for_agreement(target: &ClusterTarget) -> Action {
     let condition = Condition::MembersAgree { cluster: target.clone(), down: Vec::new() };
     Effect::Wait { condition, deadline_seconds: AGREE_SECONDS }.into()
 }
 
-fn existing(site: &Site<'_>, params: &InstallParams, target: &ClusterTarget) -> Part {
+fn set_state_existing(
+    member_host: &ProvisionHost<'_>,
+    params: &InstallParams,
+    target: &ClusterTarget,
+) -> ReversibleActions {
     let put = Effect::PutFile {
         path: CONF_PATH.into(),
         owner: accounts::USER.into(),
         group: accounts::USER.into(),
         mode: 0o644,
-        content: conf(site, params, target, InitialState::Existing),
-        before: Some(conf(site, params, target, InitialState::New)),
+        content: render_conf(member_host, params, target, InitialState::Existing),
+        before: Some(render_conf(member_host, params, target, InitialState::New)),
     };
     // No undo of its own: the undo of `write_files` puts back what was there before either.
-    Part { actions: vec![put.into()], undo: Vec::new() }
+    ReversibleActions { actions: vec![put.into()], undo: Vec::new() }
 }
 
 /// A canary through every member; units come back at boot.
-pub(in crate::kinds) fn verify(sites: &[Site<'_>], params: &InstallParams, target: &ClusterTarget) -> Step {
-    let enabled = || Part::run(Run::new(["systemctl", "is-enabled", "--quiet", service::UNIT]));
-    let mut lanes: Vec<Lane> = sites.iter().map(|s| s.lane(enabled())).collect();
+pub(in crate::kinds) fn verify_step(
+    member_hosts: &[ProvisionHost<'_>],
+    params: &InstallParams,
+    target: &ClusterTarget,
+) -> Step {
+    let enabled = || ReversibleActions::run(Run::new(["systemctl", "is-enabled", "--quiet", service::UNIT]));
+    let mut lanes: Vec<Lane> = member_hosts.iter().map(|s| s.lane(enabled())).collect();
     let canary = Effect::Canary { cluster: target.clone(), key: format!("quorate/canary/{}", params.token) };
-    lanes.push(Lane::at(target.place(), Part { actions: vec![canary.into()], undo: Vec::new() }));
-    Step::of("verify", "Write a test key, read it from every member, and verify that the units are enabled", lanes)
+    lanes.push(Lane::new(target.location(), ReversibleActions { actions: vec![canary.into()], undo: Vec::new() }));
+    Step::new("verify", "Write a test key, read it from every member, and verify that the units are enabled", lanes)
 }
 
 fn register(params: &InstallParams, target: &ClusterTarget) -> Action {
@@ -176,7 +195,7 @@ fn register(params: &InstallParams, target: &ClusterTarget) -> Action {
         version: params.version,
         token: params.token.clone(),
         quota: params.quota,
-        members: target.members.iter().map(|m| m.clone().record(&params.data_dir)).collect(),
+        members: target.members.iter().map(|m| m.clone().into_record(&params.data_dir)).collect(),
         adopted: false,
         access: target.access.clone(),
         daily_backup: params.daily_backup,

@@ -1,7 +1,7 @@
 //! A member's settings during and after a restore. Pure.
 
 use crate::{
-    config::{Change, MemberConfig},
+    config::{MemberConfig, SettingChange},
     membership,
     observe::LOOPBACK,
 };
@@ -31,7 +31,7 @@ pub(in crate::kinds) fn wal_dir(config: &MemberConfig) -> Option<String> {
 ///
 /// # Errors
 /// The configuration belongs to another member, would undo the restore, or cannot be changed.
-pub(in crate::kinds) fn open_and_closed(
+pub(in crate::kinds) fn open_and_closed_configs(
     member: &ClusterMemberRecord,
     config: &MemberConfig,
     initial_cluster: &str,
@@ -48,18 +48,18 @@ pub(in crate::kinds) fn open_and_closed(
     }
     let (_, port) = split_url(&member.client_url)?;
     let listeners = config.get("listen-client-urls").unwrap_or(DEFAULT_LISTENER);
-    if !listeners.split(',').any(|url| split_url(url.trim()).is_ok_and(|(_, found)| found == port)) {
+    if !listeners.split(',').any(|url| split_url(url.trim()).is_ok_and(|(_, listen_port)| listen_port == port)) {
         return Err(format!("the member does not listen on the expected client port {port}"));
     }
     // etcd rejects initial-cluster together with discovery, and needs neither once it has data.
-    let mut changes: Vec<Change<'_>> = Vec::new();
+    let mut changes: Vec<SettingChange<'_>> = Vec::new();
     if config.discovery().is_empty() {
-        changes.extend(membership::as_existing(initial_cluster));
+        changes.extend(membership::existing_cluster_settings(initial_cluster));
     }
     changes.push(("initial-cluster-token", Some(token.to_owned())));
     let open = config.with(&changes)?;
     let local = |key: &'static str| Some((key, Some(on_loopback(config.get(key)?))));
-    let local: Vec<Change<'_>> =
+    let local: Vec<SettingChange<'_>> =
         ["listen-client-urls", "listen-client-http-urls"].into_iter().filter_map(local).collect();
     let closed = open.with(&local)?;
     Ok((open, closed))
@@ -69,12 +69,12 @@ pub(in crate::kinds) fn open_and_closed(
 pub(super) fn on_loopback(urls: &str) -> String {
     let mut local: Vec<String> = Vec::new();
     for url in urls.split(',').map(str::trim) {
-        let there = match (url.split_once("://"), split_url(url)) {
+        let loopback_url = match (url.split_once("://"), split_url(url)) {
             (Some((scheme @ ("http" | "https"), _)), Ok((_, port))) => format!("{scheme}://{LOOPBACK}:{port}"),
             _ => url.to_owned(),
         };
-        if !local.contains(&there) {
-            local.push(there);
+        if !local.contains(&loopback_url) {
+            local.push(loopback_url);
         }
     }
     local.join(",")

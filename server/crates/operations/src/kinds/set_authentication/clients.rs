@@ -3,7 +3,7 @@
 use quorate_domain::{
     etcd_auth::{EtcdAuth, ROOT},
     keys::Key,
-    patroni::{LOGIN_FIX, PatroniNode, PatroniScope, etcd_requires_login, listed},
+    patroni::{LOGIN_FIX, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login},
     plan::{Check, Verdict},
     version::Version,
 };
@@ -24,7 +24,7 @@ impl Clients {
         let patroni = client.patroni_clusters(namespaces, DEADLINE).await?;
         let end = RangeEnd::of_prefix(KUBERNETES_PREFIX.as_bytes());
         let count =
-            client.range(&Range { end, count_only: true, ..Range::of(KUBERNETES_PREFIX) }, DEADLINE).await?.count;
+            client.range(&Range { end, count_only: true, ..Range::single(KUBERNETES_PREFIX) }, DEADLINE).await?.count;
         Ok(Self { patroni, kubernetes: count > 0 })
     }
 
@@ -36,12 +36,12 @@ impl Clients {
             checks.extend(patroni_version(scope, nodes, etcd));
         }
         checks.extend(self.kubernetes.then(|| {
-            let answer = format!(
+            let message = format!(
                 "Kubernetes stores its state under {KUBERNETES_PREFIX}. kube-apiserver cannot send a password, so it \
                  loses access unless its client certificate names an etcd user"
             );
             let advice = "Create a user with the role root that is named like the certificate's Common Name";
-            Check::new("kubernetes", "", Verdict::Warn, answer, advice)
+            Check::new("kubernetes", "", Verdict::Warn, message, advice)
         }));
         checks
     }
@@ -49,8 +49,8 @@ impl Clients {
 
 fn patroni_login(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdAuth) -> Check {
     let prefix = scope.prefix();
-    let nodes = if nodes.is_empty() { "no running nodes".to_owned() } else { listed(nodes) };
-    let answer =
+    let nodes = if nodes.is_empty() { "no running nodes".to_owned() } else { describe_nodes(nodes) };
+    let message =
         format!("{nodes}: without an etcd login, Patroni demotes the primary and PostgreSQL becomes read-only");
     let mut users = auth.writers(&Key::raw(&prefix));
     users.retain(|user| *user != ROOT);
@@ -61,17 +61,17 @@ fn patroni_login(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdAuth) -
     };
     let advice =
         format!("{first}. Set username and password in the etcd3 section of every node and restart Patroni first");
-    Check::new("patroni_login", scope.name(), Verdict::Warn, answer, advice)
+    Check::new("patroni_login", scope.name(), Verdict::Warn, message, advice)
 }
 
 fn patroni_version(scope: &PatroniScope, nodes: &[PatroniNode], etcd: Version) -> Option<Check> {
-    let old = listed(nodes.iter().filter(|node| node.skips_login()));
-    let answer = if etcd_requires_login(etcd) {
+    let old = describe_nodes(nodes.iter().filter(|node| node.skips_login()));
+    let message = if etcd_requires_login(etcd) {
         format!("{old}: too old for authentication on etcd {etcd}. The primary will be demoted, even with a login")
     } else {
         format!("{old}: works with authentication on etcd {etcd}, but fails from etcd 3.5.28 and 3.6.9 on")
     };
-    (!old.is_empty()).then(|| Check::new("patroni_version", scope.name(), Verdict::Warn, answer, LOGIN_FIX))
+    (!old.is_empty()).then(|| Check::new("patroni_version", scope.name(), Verdict::Warn, message, LOGIN_FIX))
 }
 
 #[cfg(test)]
@@ -92,12 +92,12 @@ mod tests {
         };
         let node = |name: &str, version: &str| PatroniNode { name: name.into(), version: version.parse().ok() };
         let nodes = [node("pg1", "3.0.2"), node("pg2", "4.1.5")];
-        let answer = |nodes: &[PatroniNode], patch| {
-            patroni_version(&scope, nodes, Version::new(3, 5, patch)).map(|check| check.answer)
+        let message = |nodes: &[PatroniNode], patch| {
+            patroni_version(&scope, nodes, Version::new(3, 5, patch)).map(|check| check.message)
         };
-        assert!(answer(&nodes, 36).is_some_and(|text| text.starts_with("pg1 (Patroni 3.0.2): too old")));
-        assert!(answer(&nodes, 16).is_some_and(|text| text.contains("works with authentication on etcd 3.5.16")));
-        assert_eq!(answer(&nodes[1..], 36), None);
+        assert!(message(&nodes, 36).is_some_and(|text| text.starts_with("pg1 (Patroni 3.0.2): too old")));
+        assert!(message(&nodes, 16).is_some_and(|text| text.contains("works with authentication on etcd 3.5.16")));
+        assert_eq!(message(&nodes[1..], 36), None);
         assert!(patroni_login(&scope, &nodes, &EtcdAuth::default()).advice.contains("prefix /service/pg/."));
     }
 }

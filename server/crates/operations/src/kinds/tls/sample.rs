@@ -1,6 +1,6 @@
 //! Surveys for tests of the TLS plans.
 
-use super::{Node, Survey};
+use super::{Node, TlsSurvey};
 use crate::{
     certificates::{KeyPairFiles, Side, TlsFiles, TrustFile, credentials_id},
     config::MemberConfig,
@@ -16,23 +16,28 @@ pub const NOW: Timestamp = Timestamp(1_800_000_000_000);
 pub const YEAR: i64 = 365 * 86_400_000;
 
 /// The members of `scene` with plain HTTP.
-pub fn plain(scene: PlanningContext) -> Survey {
+pub fn plain(context: PlanningContext) -> TlsSurvey {
     let mut nodes = Vec::new();
-    for seat in scene.leader_last(|_| true) {
-        let member = MemberTarget::from(seat.record.as_ref().expect("a record"));
+    for cluster_member in context.leader_last(|_| true) {
+        let member = MemberTarget::from(cluster_member.record.as_ref().expect("a record"));
         let MemberTarget { client_url, peer_url, .. } = &member;
-        let config = MemberConfig::of_yaml(&format!(
+        let config = MemberConfig::from_yaml(&format!(
             "listen-client-urls: {client_url},http://127.0.0.1:2379\nadvertise-client-urls: {client_url}\n\
              listen-peer-urls: {peer_url}\ninitial-advertise-peer-urls: {peer_url}\ninitial-cluster: x={peer_url}\n"
         ));
-        nodes.push(Node { member, host: seat.host.clone().expect("a host"), config, files: TlsFiles::default() });
+        nodes.push(Node {
+            member,
+            host: cluster_member.host.clone().expect("a host"),
+            config,
+            files: TlsFiles::default(),
+        });
     }
-    Survey { scene, nodes, unread: Vec::new(), pki: ClusterPki::default(), now: NOW }
+    TlsSurvey { context, nodes, unreadable: Vec::new(), pki: ClusterPki::default(), now: NOW }
 }
 
 /// Three members with certificates that the console issued at `NOW`.
-pub fn secured() -> Survey {
-    let mut survey = plain(sample::scene(3, &[]));
+pub fn secured() -> TlsSurvey {
+    let mut survey = plain(sample::context(3, &[]));
     let ca = Authority::generate("demo", NOW).expect("a CA");
     let info = inspect(&ca.pair().certificate).expect("readable");
     let issue = |name: &str| {
@@ -53,16 +58,16 @@ pub fn secured() -> Survey {
             TrustFile { sides: sides.clone(), path: "/pki/ca.crt".into(), ownership: ownership.clone(), pem, cas };
         node.files = TlsFiles { pairs: vec![pair], trust: vec![trust] };
     }
-    survey.scene.record.access = Some(credentials_id("demo", "install"));
+    survey.context.record.access = Some(credentials_id("demo", "install"));
     let (console, console_trust) = (Some(issue("console")), info.pem.clone());
     survey.pki = ClusterPki { current: Some(info), console, console_trust, ..ClusterPki::default() };
     survey
 }
 
 /// The same cluster `years` later, when etcd does not respond.
-pub fn unreachable_after(years: i64) -> Survey {
-    let mut survey = Survey { now: NOW.plus_millis(years * YEAR), ..secured() };
-    (survey.scene.seen, survey.scene.seats) = (Err("no response".into()), Vec::new());
+pub fn unreachable_after(years: i64) -> TlsSurvey {
+    let mut survey = TlsSurvey { now: NOW.plus_millis(years * YEAR), ..secured() };
+    (survey.context.observation, survey.context.members) = (Err("no response".into()), Vec::new());
     survey
 }
 
@@ -71,7 +76,7 @@ pub fn keys(plan: &Plan) -> String {
 }
 
 /// The answers and the advice of the failed checks.
-pub fn refusal(plan: &Plan) -> String {
+pub fn failure_text(plan: &Plan) -> String {
     let failed = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail);
-    failed.map(|check| format!("{}. {}", check.answer, check.advice)).collect::<Vec<_>>().join("\n")
+    failed.map(|check| format!("{}. {}", check.message, check.advice)).collect::<Vec<_>>().join("\n")
 }

@@ -5,8 +5,8 @@ use crate::{
     config::MemberConfig,
     context::Planner,
     effect::PkiWork,
-    membership::Seat,
-    steps::{Part, files},
+    membership::ClusterMember,
+    steps::{ReversibleActions, files},
 };
 use quorate_domain::{
     Timestamp,
@@ -17,7 +17,7 @@ use quorate_domain::{
 };
 
 /// A TLS listener that moves to another name or address.
-struct Move {
+struct AddressChange {
     side: Side,
     from: String,
     to: String,
@@ -27,38 +27,44 @@ struct Move {
 ///
 /// # Errors
 /// A failed check: the console cannot issue a certificate that is needed.
-pub(super) async fn reissue(planner: &Planner, seat: &Seat, params: &UpdateUrlsParams) -> Result<Part, Check> {
-    let (name, who) = (seat.name(), seat.member());
-    let client = seat.record.as_ref().map_or(&who.client_url, |record| &record.client_url);
+pub(super) async fn reissue(
+    planner: &Planner,
+    member: &ClusterMember,
+    params: &UpdateUrlsParams,
+) -> Result<ReversibleActions, Check> {
+    let (name, member_ref) = (member.name(), member.member_ref());
+    let client = member.record.as_ref().map_or(&member_ref.client_url, |record| &record.client_url);
     let urls = [
-        (Side::Peer, who.peer_url.clone(), params.peer_url.clone()),
-        (Side::Client, client.clone(), super::new_client_url(seat, params)),
+        (Side::Peer, member_ref.peer_url.clone(), params.peer_url.clone()),
+        (Side::Client, client.clone(), super::new_client_url(member, params)),
     ];
-    let moves: Vec<Move> = urls
+    let moves: Vec<AddressChange> = urls
         .into_iter()
         .filter(|(_, _, to)| to.starts_with("https:"))
-        .filter_map(|(side, from, to)| Some(Move { side, from: split_url(&from).ok()?.0, to: split_url(&to).ok()?.0 }))
+        .filter_map(|(side, from, to)| {
+            Some(AddressChange { side, from: split_url(&from).ok()?.0, to: split_url(&to).ok()?.0 })
+        })
         .filter(|moved| moved.from != moved.to)
         .collect();
     // Another check reports a configuration that cannot be read.
-    let (false, Some(host), Ok(config)) = (moves.is_empty(), &seat.connection, &seat.config) else {
-        return Ok(Part::default());
+    let (false, Some(host), Ok(config)) = (moves.is_empty(), &member.connection, &member.config) else {
+        return Ok(ReversibleActions::default());
     };
-    let failed = |why| Check::new("certificate", &name, Verdict::Fail, why, "Fix this problem, then plan again");
+    let failed = |reason| Check::new("certificate", &name, Verdict::Fail, reason, "Fix this problem, then plan again");
     let files = TlsFiles::read(host, config).await.map_err(&failed)?;
     let pki = planner.inventory.pki(&params.cluster).await.map_err(&failed)?;
-    compose(&name, config, &files, &moves, &pki, (planner.inventory.now(), &params.token))
+    reissue_actions(&name, config, &files, &moves, &pki, (planner.inventory.now(), &params.token))
 }
 
-fn compose(
+fn reissue_actions(
     member: &str,
     config: &MemberConfig,
     tls: &TlsFiles,
-    moves: &[Move],
+    moves: &[AddressChange],
     pki: &ClusterPki,
     (now, token): (Timestamp, &str),
-) -> Result<Part, Check> {
-    let mut part = Part::default();
+) -> Result<ReversibleActions, Check> {
+    let mut work = ReversibleActions::default();
     // A certificate without names serves only as a client certificate.
     for pair in tls.pairs.iter().filter(|pair| !pair.info.names.is_empty()) {
         let moves = moves.iter().filter(|moved| pair.sides.contains(&moved.side));
@@ -71,7 +77,7 @@ fn compose(
         // etcd serves the new certificate at once, also at the old URLs.
         let needed: Vec<String> = moves.flat_map(|moved| [moved.from.clone(), moved.to.clone()]).collect();
         let issuer = issuer(pki, member, &needed, tls, now).map_err(|check| Check {
-            answer: format!("{} is not valid for {}, and {}", pair.certificate, missing.join(", "), check.answer),
+            message: format!("{} is not valid for {}, and {}", pair.certificate, missing.join(", "), check.message),
             ..check
         })?;
         let write = PkiWork::WriteCertificate {
@@ -83,8 +89,8 @@ fn compose(
             owner: config.user.clone(),
             group: config.group.clone(),
         };
-        let write = Part { actions: vec![write.into()], undo: Vec::new() };
-        part = part.then(files::keep(&pair.certificate, token)).then(files::keep(&pair.key, token)).then(write);
+        let write = ReversibleActions { actions: vec![write.into()], undo: Vec::new() };
+        work = work.then(files::back_up(&pair.certificate, token)).then(files::back_up(&pair.key, token)).then(write);
     }
-    Ok(part)
+    Ok(work)
 }

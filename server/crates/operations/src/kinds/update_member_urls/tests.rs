@@ -5,9 +5,9 @@ use crate::membership::sample;
 use quorate_domain::MemberId;
 
 /// The scene with files as an install leaves them.
-fn configured(mut scene: PlanningContext) -> PlanningContext {
-    let peers = membership::initial_cluster(&scene, &[], &[]);
-    for (n, seat) in (1..).zip(&mut scene.seats) {
+fn configured(mut context: PlanningContext) -> PlanningContext {
+    let peers = membership::initial_cluster(&context, &[], &[]);
+    for (n, member) in (1..).zip(&mut context.members) {
         let url = |port: u16| format!("http://10.77.0.1{n}:{port}");
         let conf = format!(
             "name: 'lab{n}'\ninitial-cluster-state: 'existing'\ninitial-cluster: '{peers}'\n\
@@ -16,29 +16,29 @@ fn configured(mut scene: PlanningContext) -> PlanningContext {
             peer = url(2380),
             client = url(2379),
         );
-        seat.config = seat.config.clone().map(|_| MemberConfig::of_yaml(&conf));
+        member.config = member.config.clone().map(|_| MemberConfig::from_yaml(&conf));
     }
-    scene
+    context
 }
 
 /// The plan by which the member `n` gets these ports; 0 leaves one out.
-fn plan_of(scene: PlanningContext, n: u8, peer: u16, client: u16) -> Result<Plan, PlanError> {
-    let scene = configured(scene);
+fn plan_for(context: PlanningContext, n: u8, peer: u16, client: u16) -> Result<Plan, PlanError> {
+    let context = configured(context);
     let url = |port| if port == 0 { String::new() } else { format!("http://10.77.0.1{n}:{port}") };
     let mut params = UpdateUrlsParams {
-        cluster: scene.record.id.clone(),
+        cluster: context.record.id.clone(),
         member: MemberId(n.into()),
         peer_url: url(peer),
         client_url: url(client),
         token: "20261125-ab12cd34".into(),
     };
-    complete(&scene, &mut params)?;
-    compose(&scene, &params, Ways::default())
+    complete_params(&context, &mut params)?;
+    build_plan(&context, &params, UrlPreflight::default())
 }
 
 /// The second of three gets both ports anew.
 pub(crate) fn sample_plan() -> Plan {
-    plan_of(sample::scene(3, &[]), 2, 2390, 2389).expect("a plan")
+    plan_for(sample::context(3, &[]), 2, 2390, 2389).expect("a plan")
 }
 
 fn keys(plan: &Plan) -> Vec<&str> {
@@ -54,23 +54,23 @@ fn json(actions: &[Action]) -> String {
 }
 
 #[test]
-fn etcd_is_told_before_the_file_and_the_others_learn_of_it_last() {
+fn updates_etcd_first_and_the_other_members_last() {
     let plan = sample_plan();
-    assert!(plan.startable() && plan.confirm.is_none(), "{:?}", plan.checks);
-    let whole = ["update_peer_url", "write_urls", "restart_lab2", "record", "other_configurations", "verify"];
-    assert_eq!(keys(&plan), whole);
-    let leader = plan_of(sample::scene(3, &[]), 1, 2390, 0).expect("a plan");
+    assert!(plan.can_start() && plan.confirm.is_none(), "{:?}", plan.checks);
+    let expected = ["update_peer_url", "write_urls", "restart_lab2", "record", "other_configurations", "verify"];
+    assert_eq!(keys(&plan), expected);
+    let leader = plan_for(sample::context(3, &[]), 1, 2390, 0).expect("a plan");
     assert_eq!(keys(&leader)[..2], ["step_aside", "update_peer_url"]);
-    let client = plan_of(sample::scene(3, &[]), 2, 0, 2389).expect("a plan");
+    let client = plan_for(sample::context(3, &[]), 2, 0, 2389).expect("a plan");
     assert_eq!(keys(&client), ["write_urls", "restart_lab2", "record", "verify"], "peers need not know");
-    let said = client.notes.join("\n");
-    assert!(said.contains("http://10.77.0.11:2379,http://10.77.0.13:2379,http://10.77.0.12:2389"), "{said}");
+    let notes = client.notes.join("\n");
+    assert!(notes.contains("http://10.77.0.11:2379,http://10.77.0.13:2379,http://10.77.0.12:2389"), "{notes}");
 }
 
 #[test]
-fn the_files_have_the_new_addresses_in_the_old_order() {
+fn files_get_the_new_urls_in_the_same_order() {
     let plan = sample_plan();
-    let own = json(&plan.steps[1].lanes[0].actions);
+    let written = json(&plan.steps[1].lanes[0].actions);
     let peers = "lab1=http://10.77.0.11:2380,lab2=http://10.77.0.12:2390,lab3=http://10.77.0.13:2380";
     for line in [
         format!("initial-cluster: '{peers}'"),
@@ -79,7 +79,7 @@ fn the_files_have_the_new_addresses_in_the_old_order() {
         "advertise-client-urls: 'http://10.77.0.12:2389'".into(),
         "listen-client-urls: 'http://10.77.0.12:2389,http://localhost:2389'".into(),
     ] {
-        assert!(own.contains(&line), "{line} in {own}");
+        assert!(written.contains(&line), "{line} in {written}");
     }
     let others = &plan.steps[4].lanes;
     assert_eq!(others.len(), 2, "its own file is written already");
@@ -87,80 +87,87 @@ fn the_files_have_the_new_addresses_in_the_old_order() {
 }
 
 #[test]
-fn it_is_looked_for_where_it_is_at_each_moment() {
+fn each_step_targets_the_members_current_urls() {
     let plan = sample_plan();
-    let done = |step: usize| json(&plan.steps[step].lanes[0].actions);
-    let asked = |step: usize| {
-        let text = done(step);
+    let step_json = |step: usize| json(&plan.steps[step].lanes[0].actions);
+    let uses_old_and_new = |step: usize| {
+        let text = step_json(step);
         (text.contains("\"client_url\":\"http://10.77.0.12:2379\",\"peer_url\""), text.contains("10.77.0.12:2389"))
     };
-    assert_eq!(asked(0), (true, false), "it is where it was when etcd is told");
-    assert_eq!(asked(2), (true, true), "a restart can be repeated");
-    assert_eq!(asked(5), (false, true));
-    assert!(done(3).contains("http://10.77.0.12:2389"));
+    assert_eq!(uses_old_and_new(0), (true, false), "it is where it was when etcd is told");
+    assert_eq!(uses_old_and_new(2), (true, true), "a restart can be repeated");
+    assert_eq!(uses_old_and_new(5), (false, true));
+    assert!(step_json(3).contains("http://10.77.0.12:2389"));
     assert!(!json(&plan.steps[3].lanes[0].undo).contains("2389"), "the record comes back as it was");
 }
 
 #[test]
-fn undo_takes_back_the_list_then_the_file_then_the_restart_if_there_was_one() {
+fn rollback_reverts_peer_url_then_file_then_restart() {
     let plan = sample_plan();
     let undo = &plan.steps[1].lanes[0].undo;
-    let at = |words: &str| {
-        let found = undo.iter().position(|action| json(std::slice::from_ref(action)).contains(words));
-        found.unwrap_or_else(|| panic!("{words} in {undo:?}"))
+    let position = |text: &str| {
+        let index = undo.iter().position(|action| json(std::slice::from_ref(action)).contains(text));
+        index.unwrap_or_else(|| panic!("{text} in {undo:?}"))
     };
-    let order = [at("update_peer"), at("etc%etcd%etcd.conf"), at("can_stop"), at("systemctl"), at("members_agree")];
+    let order = [
+        position("update_peer"),
+        position("etc%etcd%etcd.conf"),
+        position("can_stop"),
+        position("systemctl"),
+        position("members_agree"),
+    ];
     assert!(order.is_sorted(), "{order:?}");
-    assert!(at("members_agree") < at("begun-write_urls"), "the note goes last");
-    assert!(json(&undo[at("can_stop")..=at("members_agree")]).matches("begun-restart_urls").count() == 3);
+    assert!(position("members_agree") < position("begun-write_urls"), "the note goes last");
+    assert!(json(&undo[position("can_stop")..=position("members_agree")]).matches("begun-restart_urls").count() == 3);
     let restart = &plan.steps[2].lanes[0].actions;
-    let noted = restart.iter().position(|action| json(std::slice::from_ref(action)).contains("begun-restart_urls"));
-    assert_eq!(noted, Some(restart.len() - 3), "noted right before the restart, once it is allowed");
+    let marker_index =
+        restart.iter().position(|action| json(std::slice::from_ref(action)).contains("begun-restart_urls"));
+    assert_eq!(marker_index, Some(restart.len() - 3), "noted right before the restart, once it is allowed");
 }
 
 #[test]
-fn what_cannot_go_well_is_not_started() {
-    let nothing = plan_of(sample::scene(3, &[]), 2, 2380, 0).expect("a plan");
-    assert_eq!((failed(&nothing), keys(&nothing).len()), (vec!["urls"], 0));
-    let unreached = plan_of(sample::scene(3, &[2]), 2, 2390, 0).expect("a plan");
-    assert_eq!(failed(&unreached), ["etcd_conf"], "a URL is nothing without its file");
-    let needed = plan_of(sample::scene(3, &[3]), 2, 2390, 0).expect("a plan");
-    assert_eq!(failed(&needed), ["quorum"]);
-    let mut several = sample::scene(3, &[]);
-    several.seats[1].listed.peer_urls.push("http://10.77.0.12:5000".into());
-    assert_eq!(failed(&plan_of(several, 2, 2390, 0).expect("a plan")), ["urls"]);
-    let refused = plan_of(sample::scene(3, &[]), 2, 2379, 0).expect_err("refused");
+fn rejects_unchanged_or_unsafe_url_changes() {
+    let unchanged = plan_for(sample::context(3, &[]), 2, 2380, 0).expect("a plan");
+    assert_eq!((failed(&unchanged), keys(&unchanged).len()), (vec!["urls"], 0));
+    let unreachable = plan_for(sample::context(3, &[2]), 2, 2390, 0).expect("a plan");
+    assert_eq!(failed(&unreachable), ["etcd_conf"], "a URL is nothing without its file");
+    let quorum_loss = plan_for(sample::context(3, &[3]), 2, 2390, 0).expect("a plan");
+    assert_eq!(failed(&quorum_loss), ["quorum"]);
+    let mut several = sample::context(3, &[]);
+    several.members[1].listed.peer_urls.push("http://10.77.0.12:5000".into());
+    assert_eq!(failed(&plan_for(several, 2, 2390, 0).expect("a plan")), ["urls"]);
+    let refused = plan_for(sample::context(3, &[]), 2, 2379, 0).expect_err("refused");
     let PlanError::Invalid(fields) = refused else { panic!("{refused}") };
     assert_eq!(fields[0].field, "peer_url");
 }
 
 #[test]
-fn a_learner_of_an_old_etcd_keeps_its_peer_url() {
-    let old = plan_of(sample::learner(3, "3.5.16"), 3, 2390, 0).expect("a plan");
+fn rejects_a_learner_peer_url_change_on_old_etcd() {
+    let old = plan_for(sample::with_learner(3, "3.5.16"), 3, 2390, 0).expect("a plan");
     assert_eq!(failed(&old), ["learner"]);
-    assert!(plan_of(sample::learner(3, "3.5.31"), 3, 2390, 0).expect("a plan").startable());
-    assert!(plan_of(sample::learner(3, "3.5.16"), 3, 0, 2389).expect("a plan").startable());
+    assert!(plan_for(sample::with_learner(3, "3.5.31"), 3, 2390, 0).expect("a plan").can_start());
+    assert!(plan_for(sample::with_learner(3, "3.5.16"), 3, 0, 2389).expect("a plan").can_start());
 }
 
 #[test]
-fn without_a_spare_voter_the_outage_is_declared_by_typing_the_name() {
+fn small_cluster_requires_outage_confirmation() {
     for size in [1, 2] {
-        let plan = plan_of(sample::scene(size, &[]), 1, 2390, 2389).expect("a plan");
-        assert!(plan.startable() && plan.confirm.as_deref() == Some("demo"), "{:?}", plan.checks);
+        let plan = plan_for(sample::context(size, &[]), 1, 2390, 2389).expect("a plan");
+        assert!(plan.can_start() && plan.confirm.as_deref() == Some("demo"), "{:?}", plan.checks);
         assert!(
             json(&plan.steps.iter().flat_map(|s| s.lanes[0].actions.clone()).collect::<Vec<_>>())
                 .contains("\"outage\":true")
         );
     }
-    let alone = plan_of(sample::scene(1, &[]), 1, 2390, 0).expect("a plan");
-    assert_eq!(keys(&alone), ["update_peer_url", "write_urls", "restart_lab1", "record", "verify"]);
+    let single_member = plan_for(sample::context(1, &[]), 1, 2390, 0).expect("a plan");
+    assert_eq!(keys(&single_member), ["update_peer_url", "write_urls", "restart_lab1", "record", "verify"]);
 }
 
 #[test]
-fn a_wildcard_client_url_is_never_recorded() {
-    let mut scene = sample::scene(3, &[]);
-    scene.seats[1].listed.client_urls = vec!["http://0.0.0.0:2379".into()];
-    let plan = plan_of(scene, 2, 2390, 0).expect("a plan");
+fn wildcard_client_url_is_never_recorded() {
+    let mut context = sample::context(3, &[]);
+    context.members[1].listed.client_urls = vec!["http://0.0.0.0:2379".into()];
+    let plan = plan_for(context, 2, 2390, 0).expect("a plan");
     let record = plan.steps.iter().find(|step| step.key == "record").expect("a step");
     let recorded = json(&record.lanes[0].actions);
     assert!(recorded.contains("http://10.77.0.12:2379") && !recorded.contains("0.0.0.0"), "{recorded}");

@@ -2,15 +2,15 @@
 
 use crate::{
     config::MemberConfig,
-    effect::Place,
-    membership::{PlanningContext, Seat},
+    effect::LaneLocation,
+    membership::{ClusterMember, PlanningContext},
 };
 use futures::future::join_all;
 use quorate_domain::{
     packages::Packages,
     plan::{Check, Verdict},
+    plural::format_bytes,
     version::{Arch, Version},
-    words::bytes,
 };
 use quorate_remote::{Command, Host, RemoteError, packages};
 use std::{ops::Range, time::Duration};
@@ -19,10 +19,10 @@ use std::{ops::Range, time::Duration};
 const RELEASE_BYTES: u64 = 100 << 20;
 
 /// The releases whose etcdutl checks both the v2 store and the WAL.
-const CHECKS_V2: Range<Version> = Version::new(3, 5, 32)..Version::new(3, 6, 0);
+const V2_CHECK_VERSIONS: Range<Version> = Version::new(3, 5, 32)..Version::new(3, 6, 0);
 
 /// Inspects the host of the etcd at `$1`.
-const PROBE: &str = r#"echo "machine: $(uname -m)"
+const PROBE_SCRIPT: &str = r#"echo "machine: $(uname -m)"
 echo "free: $(($(stat -f -c '%a*%S' -- "${1%/*}")))"
 command -v tar >/dev/null && command -v gzip >/dev/null && echo tar
 "$1" --version </dev/null
@@ -39,7 +39,7 @@ pub(super) struct Facts {
     pub arch: Option<Arch>,
     /// Free bytes next to etcd.
     pub free: u64,
-    pub tar: bool,
+    pub has_tar: bool,
     /// The version of the binary on disk.
     pub installed: Option<Version>,
     /// The version of the etcdutl next to it.
@@ -50,8 +50,8 @@ pub(super) struct Facts {
 
 /// A healthy member whose host and configuration the console manages.
 pub(super) struct Node<'a> {
-    pub seat: &'a Seat,
-    pub place: Place,
+    pub member: &'a ClusterMember,
+    pub location: LaneLocation,
     pub config: &'a MemberConfig,
     pub running: Version,
     pub facts: Facts,
@@ -61,48 +61,48 @@ pub(super) struct Node<'a> {
 ///
 /// # Errors
 /// The failed checks. Empty if the cluster has no confirmed member list, which the common checks report.
-pub(super) async fn inspect(scene: &PlanningContext) -> Result<Vec<Node<'_>>, Vec<Check>> {
+pub(super) async fn inspect(context: &PlanningContext) -> Result<Vec<Node<'_>>, Vec<Check>> {
     let (mut nodes, mut failed) = (Vec::new(), Vec::new());
-    let results = join_all(scene.seats.iter().map(|seat| node(scene, seat))).await;
-    for (seat, result) in scene.seats.iter().zip(results) {
+    let results = join_all(context.members.iter().map(|member| inspect_node(context, member))).await;
+    for (member, result) in context.members.iter().zip(results) {
         match result {
             Ok(node) => nodes.push(node),
-            Err(why) => {
+            Err(reason) => {
                 let advice = "Every member must be healthy and manageable. Fix or remove this member first";
-                failed.push(Check::new("member_ready", seat.name(), Verdict::Fail, why, advice));
+                failed.push(Check::new("member_ready", member.name(), Verdict::Fail, reason, advice));
             }
         }
     }
-    nodes.sort_by_key(|node| node.seat.name());
+    nodes.sort_by_key(|node| node.member.name());
     if failed.is_empty() && !nodes.is_empty() { Ok(nodes) } else { Err(failed) }
 }
 
-async fn node<'a>(scene: &PlanningContext, seat: &'a Seat) -> Result<Node<'a>, String> {
-    let (seen, id) = (scene.seen.as_ref().map_err(String::clone)?, seat.listed.id);
-    let Some(answer) = seen.answers.get(&id).filter(|_| seat.standing.healthy) else {
-        return Err(seen.silent.get(&id).map_or("not following the leader", String::as_str).to_owned());
+async fn inspect_node<'a>(context: &PlanningContext, member: &'a ClusterMember) -> Result<Node<'a>, String> {
+    let (observation, id) = (context.observation.as_ref().map_err(String::clone)?, member.listed.id);
+    let Some(reply) = observation.statuses.get(&id).filter(|_| member.state.healthy) else {
+        return Err(observation.errors.get(&id).map_or("not following the leader", String::as_str).to_owned());
     };
-    let running: Version = answer.status.version.parse()?;
-    let config = seat.config.as_ref().map_err(String::clone)?;
+    let running: Version = reply.status.version.parse()?;
+    let config = member.config.as_ref().map_err(String::clone)?;
     if config.get("listen-client-http-urls").is_some() {
         return Err("listen-client-http-urls is set, so the client URL does not serve /version".into());
     }
-    let (place, host) = seat.place().zip(seat.connection.as_ref()).ok_or("host not registered")?;
-    let facts = facts(host, &config.binary).await.map_err(|error| error.to_string())?;
-    Ok(Node { seat, place, config, running, facts })
+    let (location, host) = member.location().zip(member.connection.as_ref()).ok_or("host not registered")?;
+    let facts = read_facts(host, &config.binary).await.map_err(|error| error.to_string())?;
+    Ok(Node { member, location, config, running, facts })
 }
 
-async fn facts(host: &Host, binary: &str) -> Result<Facts, RemoteError> {
-    let output = host.run_ok(Command::script(PROBE, &[binary]).root().deadline(Duration::from_secs(20))).await?;
+async fn read_facts(host: &Host, binary: &str) -> Result<Facts, RemoteError> {
+    let output = host.run_ok(Command::script(PROBE_SCRIPT, &[binary]).root().deadline(Duration::from_secs(20))).await?;
     let text = output.text();
     let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
     Ok(Facts {
         arch: field("machine: ").and_then(Arch::from_uname),
         free: field("free: ").and_then(|free| free.parse().ok()).unwrap_or(0),
-        tar: field("tar").is_some(),
+        has_tar: field("tar").is_some(),
         installed: field("etcd Version: ").and_then(|version| version.parse().ok()),
         etcdutl: field("etcdutl version: ").and_then(|version| version.parse().ok()),
-        packages: if field("packaged").is_some() { packages::look(host).await? } else { None },
+        packages: if field("packaged").is_some() { packages::inspect(host).await? } else { None },
     })
 }
 
@@ -110,21 +110,21 @@ impl Node<'_> {
     /// The release to stage only for its etcdutl, which the member needs before 3.6. Many installations lack that tool.
     pub fn tool_release(&self, path: &[Version]) -> Option<Version> {
         let next = path.iter().find(|version| **version > self.running)?;
-        let usable = self.facts.etcdutl.is_some_and(|etcdutl| CHECKS_V2.contains(&etcdutl));
-        (CHECKS_V2.contains(&self.running) && *next >= CHECKS_V2.end && !usable).then_some(self.running)
+        let usable = self.facts.etcdutl.is_some_and(|etcdutl| V2_CHECK_VERSIONS.contains(&etcdutl));
+        (V2_CHECK_VERSIONS.contains(&self.running) && *next >= V2_CHECK_VERSIONS.end && !usable).then_some(self.running)
     }
 
     /// Whether the host can stage this many releases and restore the running one.
     pub fn checks(&self, releases: usize) -> Vec<Check> {
-        let (name, binary) = (self.seat.name(), &self.config.binary);
+        let (name, binary) = (self.member.name(), &self.config.binary);
         let (free, needed) = (self.facts.free, RELEASE_BYTES * releases as u64);
         let verdict = if free < needed { Verdict::Fail } else { Verdict::Pass };
-        let answer = format!("{} free next to {binary}, {} required", bytes(free), bytes(needed));
-        let mut checks = vec![Check::new("staging_space", &name, verdict, answer, "Free some space on the host")];
+        let message = format!("{} free next to {binary}, {} required", format_bytes(free), format_bytes(needed));
+        let mut checks = vec![Check::new("staging_space", &name, verdict, message, "Free some space on the host")];
         if let Some(installed) = self.facts.installed.filter(|installed| *installed != self.running) {
-            let answer = format!("the member runs etcd {}, but {binary} is {installed}", self.running);
+            let message = format!("the member runs etcd {}, but {binary} is {installed}", self.running);
             let advice = format!("A rollback starts the member on etcd {installed}");
-            checks.push(Check::new("installed_binary", &name, Verdict::Warn, answer, advice));
+            checks.push(Check::new("installed_binary", &name, Verdict::Warn, message, advice));
         }
         checks
     }

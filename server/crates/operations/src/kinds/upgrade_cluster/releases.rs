@@ -3,18 +3,18 @@
 use super::nodes::Node;
 use crate::{
     error::PlanError,
-    provision::{Recipient, Resolved, resolve_archives},
-    steps::{Part, staging::Stage},
+    provision::{Recipient, ResolvedRelease, resolve_archives},
+    steps::{ReversibleActions, staging::StagingDir},
 };
 use futures::future::join_all;
 use quorate_domain::{
     install::{BinarySource, InstallParams},
-    packages::{PackageManager, Packages, Pinned, shared_releases},
+    packages::{PackageManager, Packages, PinnedPackage, shared_releases},
     plan::{Check, Verdict},
     upgrade::{self, UpgradeParams},
     version::{Arch, Version},
 };
-use quorate_remote::releases::newest_held;
+use quorate_remote::releases::newest_available;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The releases that the members run one after another.
@@ -23,7 +23,7 @@ pub(super) struct Releases {
     pub path: Vec<Version>,
     pub source: BinarySource,
     /// Empty for packages.
-    pub archives: BTreeMap<Version, Resolved>,
+    pub archives: BTreeMap<Version, ResolvedRelease>,
     pub checks: Vec<Check>,
     pub warnings: Vec<String>,
 }
@@ -34,10 +34,11 @@ pub(super) struct Releases {
 /// The given `via` is not a valid path.
 pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut UpgradeParams) -> Result<Releases, PlanError> {
     let to = params.version;
-    let stops = upgrade::stops(from, to).map_err(|why| PlanError::field("version", why))?;
+    let stops = upgrade::intermediate_releases(from, to).map_err(|reason| PlanError::field("version", reason))?;
     let offers: Vec<Option<Packages>> = nodes.iter().map(offered).collect();
     let packaged = shared_releases(offers.iter().map(Option::as_ref));
-    let packaged_stop = |stop: &Version| packaged.iter().copied().find(|v| v.line() == stop.line() && v >= stop);
+    let packaged_stop =
+        |stop: &Version| packaged.iter().copied().find(|v| v.major_minor() == stop.major_minor() && v >= stop);
     let packaged_via: Option<Vec<Version>> = stops.iter().map(packaged_stop).collect();
     let source = params.source.clone().unwrap_or(match packaged_via {
         Some(_) if packaged.contains(&to) => BinarySource::Package,
@@ -51,7 +52,7 @@ pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut Upgrade
             join_all(stops.iter().map(|&stop| archived_stop(&params.download_url, stop, arch))).await
         }
     };
-    let path = upgrade::path(from, &via, to).map_err(|why| PlanError::field("via", why))?;
+    let path = upgrade::upgrade_path(from, &via, to).map_err(|reason| PlanError::field("via", reason))?;
     let mut releases = match source {
         BinarySource::Package => packages(nodes, &path),
         _ => archives(nodes, &path, source, &params.download_url).await,
@@ -70,8 +71,8 @@ pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut Upgrade
 /// The newest release that the source has for a stop. If the console cannot tell, the newest known release: the hosts may
 /// reach a source that the console does not.
 async fn archived_stop(base_url: &str, stop: Version, arch: Arch) -> Version {
-    let candidates: Vec<Version> = stop.line_releases().into_iter().filter(|version| *version >= stop).collect();
-    newest_held(base_url, &candidates, arch).await.or(candidates.first().copied()).unwrap_or(stop)
+    let candidates: Vec<Version> = stop.patch_releases().into_iter().filter(|version| *version >= stop).collect();
+    newest_available(base_url, &candidates, arch).await.or(candidates.first().copied()).unwrap_or(stop)
 }
 
 /// The packages that a member's repositories offer, without those that are only installed.
@@ -82,9 +83,9 @@ fn offered(node: &Node) -> Option<Packages> {
 }
 
 /// The offered packages of a release.
-pub(super) fn pins(node: &Node, version: Version) -> Option<(PackageManager, Vec<Pinned>)> {
+pub(super) fn pins(node: &Node, version: Version) -> Option<(PackageManager, Vec<PinnedPackage>)> {
     let packages = offered(node)?;
-    Some((packages.manager, packages.of(version)?))
+    Some((packages.manager, packages.for_release(version)?))
 }
 
 /// The releases that at least one host needs.
@@ -96,20 +97,21 @@ fn packages(nodes: &[Node], path: &[Version]) -> Releases {
     let check = |node: &Node| {
         let missing =
             path.iter().copied().chain(node.tool_release(path)).find(|&version| pins(node, version).is_none());
-        let (verdict, answer, advice) = match (&node.facts.packages, missing) {
+        let (verdict, message, advice) = match (&node.facts.packages, missing) {
             (None, _) => {
-                let answer = format!("{} does not belong to a package", node.config.binary);
-                (Verdict::Fail, answer, "Use the source download or push".to_owned())
+                let message = format!("{} does not belong to a package", node.config.binary);
+                (Verdict::Fail, message, "Use the source download or push".to_owned())
             }
             (Some(Packages { manager, .. }), Some(missing)) => {
-                let advice = format!("Run {} on the host, or use the source download or push", manager.refresh());
+                let advice =
+                    format!("Run {} on the host, or use the source download or push", manager.refresh_command());
                 (Verdict::Fail, format!("{} does not offer etcd {missing}", manager.name()), advice)
             }
             (Some(Packages { manager, .. }), None) => {
                 (Verdict::Pass, format!("available from {}", manager.name()), String::new())
             }
         };
-        Check::new("release", node.seat.name(), verdict, answer, advice)
+        Check::new("release", node.member.name(), verdict, message, advice)
     };
     Releases {
         path: path.to_vec(),
@@ -122,7 +124,7 @@ fn packages(nodes: &[Node], path: &[Version]) -> Releases {
 
 async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, base_url: &str) -> Releases {
     let recipients = || {
-        let hosts = nodes.iter().map(|node| (node.seat.connection.as_deref(), node.facts.arch));
+        let hosts = nodes.iter().map(|node| (node.member.connection.as_deref(), node.facts.arch));
         hosts.map(|(host, arch)| Recipient { host, arch, needs_archive: true }).collect()
     };
     let install = |&version: &Version| InstallParams {
@@ -134,12 +136,12 @@ async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, ba
     let versions = staged(nodes, path);
     let installs: Vec<InstallParams> = versions.iter().map(install).collect();
     let resolved = join_all(installs.iter().map(|install| resolve_archives(install, recipients()))).await;
-    let mut checks: Vec<Check> = resolved.iter().flat_map(|found| found.checks.clone()).collect();
-    let mut warnings: Vec<String> = resolved.iter().flat_map(|found| found.warnings.clone()).collect();
+    let mut checks: Vec<Check> = resolved.iter().flat_map(|release| release.checks.clone()).collect();
+    let mut warnings: Vec<String> = resolved.iter().flat_map(|release| release.warnings.clone()).collect();
     warnings.dedup();
     for node in nodes {
-        let (name, binary) = (node.seat.name(), &node.config.binary);
-        if node.facts.arch.is_none() || !node.facts.tar {
+        let (name, binary) = (node.member.name(), &node.config.binary);
+        if node.facts.arch.is_none() || !node.facts.has_tar {
             let advice = "An archive requires an x86_64 or aarch64 host with tar and gzip";
             checks.push(Check::new("release", &name, Verdict::Fail, "cannot unpack an archive on this host", advice));
         }
@@ -150,8 +152,8 @@ async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, ba
                     "Exclude the package from upgrades, for example with dnf versionlock: an upgrade would replace etcd"
                 }
             };
-            let answer = format!("{binary} belongs to a package and is replaced with the binary from an archive");
-            checks.push(Check::new("package", &name, Verdict::Warn, answer, advice));
+            let message = format!("{binary} belongs to a package and is replaced with the binary from an archive");
+            checks.push(Check::new("package", &name, Verdict::Warn, message, advice));
         }
     }
     Releases { path: path.to_vec(), source, archives: versions.into_iter().zip(resolved).collect(), checks, warnings }
@@ -163,11 +165,11 @@ impl Releases {
     }
 
     /// The actions that stage a release on a member's host. `None` if it is unavailable, which a check reports.
-    pub fn stage(&self, node: &Node, stage: &Stage, version: Version) -> Option<Part> {
+    pub fn stage(&self, node: &Node, stage: &StagingDir, version: Version) -> Option<ReversibleActions> {
         if self.source == BinarySource::Package {
             return pins(node, version).map(|(manager, pins)| stage.packages(manager, &pins, version));
         }
-        let release = self.archives.get(&version)?.of(node.facts.arch?)?;
+        let release = self.archives.get(&version)?.for_arch(node.facts.arch?)?;
         Some(stage.archive(release, self.source == BinarySource::Push))
     }
 }

@@ -1,44 +1,44 @@
 use super::{nodes::Facts, *};
-use crate::{effect::Effect, membership::sample, provision::Resolved, runbook};
+use crate::{effect::Effect, membership::sample, provision::ResolvedRelease, runbook};
 use quorate_domain::{install::InstallParams, version::Arch};
 
 fn versions(text: &str) -> Vec<Version> {
     text.split(' ').map(|version| version.parse().expect("a version")).collect()
 }
 
-fn nodes<'a>(scene: &'a PlanningContext, running: &str) -> Vec<Node<'a>> {
-    let nodes = scene.seats.iter().zip(versions(running).into_iter().cycle()).map(|(seat, running)| Node {
-        seat,
-        place: seat.place().expect("a host"),
-        config: seat.config.as_ref().expect("a configuration"),
+fn nodes<'a>(context: &'a PlanningContext, running: &str) -> Vec<Node<'a>> {
+    let nodes = context.members.iter().zip(versions(running).into_iter().cycle()).map(|(member, running)| Node {
+        member,
+        location: member.location().expect("a host"),
+        config: member.config.as_ref().expect("a configuration"),
         running,
         facts: Facts { arch: Some(Arch::Amd64), free: 1 << 30, ..Facts::default() },
     });
     nodes.collect()
 }
 
-fn plan_of(kind: OperationKind, scene: &PlanningContext, running: &str, path: &str) -> Plan {
-    let (nodes, path) = (nodes(scene, running), versions(path));
+fn plan_with(kind: OperationKind, context: &PlanningContext, running: &str, path: &str) -> Plan {
+    let (nodes, path) = (nodes(context, running), versions(path));
     let to = *path.last().expect("a target");
     let archive = |&version: &Version| {
         let params = InstallParams { version, download_url: "http://mirror".into(), ..InstallParams::new("", vec![]) };
-        (version, Resolved::of_archive(&params, Arch::Amd64, "ab"))
+        (version, ResolvedRelease::of_archive(&params, Arch::Amd64, "ab"))
     };
     let archives = path.iter().map(archive).collect();
     let releases = Releases { path, source: BinarySource::Download, archives, checks: vec![], warnings: vec![] };
-    let params = UpgradeParams { token: "tok".into(), ..UpgradeParams::new(scene.record.id.clone(), to) };
+    let params = UpgradeParams { token: "tok".into(), ..UpgradeParams::new(context.record.id.clone(), to) };
     let from = starting_version(kind, &nodes, to).expect("a valid target");
-    compose(kind, scene, &nodes, (from, &releases), &V2Data::default(), &params).expect("a plan")
+    build_plan(kind, context, &nodes, (from, &releases), &V2Data::default(), &params).expect("a plan")
 }
 
 /// Three members go from 3.6 to 3.7.
 pub(crate) fn sample_plan() -> Plan {
-    plan_of(OperationKind::UpgradeCluster, &sample::scene(3, &[]), "3.6.17", "3.7.4")
+    plan_with(OperationKind::UpgradeCluster, &sample::context(3, &[]), "3.6.17", "3.7.4")
 }
 
 /// Three members go from 3.7 to 3.6.
 pub(crate) fn downgrade_plan() -> Plan {
-    plan_of(OperationKind::DowngradeCluster, &sample::scene(3, &[]), "3.7.4", "3.6.17")
+    plan_with(OperationKind::DowngradeCluster, &sample::context(3, &[]), "3.7.4", "3.6.17")
 }
 
 fn keys(plan: &Plan) -> String {
@@ -50,9 +50,9 @@ fn point_of_no_return(plan: &Plan) -> &str {
 }
 
 #[test]
-fn everything_is_staged_first_and_the_expected_leader_is_last_on_each_release() {
-    let plan = plan_of(OperationKind::UpgradeCluster, &sample::scene(3, &[]), "3.5.16", "3.5.36 3.6.17 3.7.4");
-    assert!(plan.startable(), "{:?}", plan.checks);
+fn stages_all_releases_first_and_upgrades_the_leader_last() {
+    let plan = plan_with(OperationKind::UpgradeCluster, &sample::context(3, &[]), "3.5.16", "3.5.36 3.6.17 3.7.4");
+    assert!(plan.can_start(), "{:?}", plan.checks);
     let expected = "snapshot keep stage_3.5.36 stage_3.6.17 stage_3.7.4 \
         upgrade_lab2_3.5.36 upgrade_lab3_3.5.36 upgrade_lab1_3.5.36 \
         cluster_version save_members check_v2_lab1 check_v2_lab3 check_v2_lab2 \
@@ -67,26 +67,26 @@ fn everything_is_staged_first_and_the_expected_leader_is_last_on_each_release() 
 }
 
 #[test]
-fn a_downgrade_is_enabled_first_and_can_be_rolled_back_until_the_clean_up() {
+fn downgrade_is_enabled_first_and_reversible_until_cleanup() {
     let plan = downgrade_plan();
     let expected = "snapshot keep stage_3.6.17 enable_downgrade_3.6 downgrade_lab2_3.6.17 downgrade_lab3_3.6.17 \
         downgrade_lab1_3.6.17 complete_downgrade_3.6 verify record clean_up";
     assert_eq!(keys(&plan), expected);
     assert_eq!(point_of_no_return(&plan), "clean_up");
-    let patch = plan_of(OperationKind::DowngradeCluster, &sample::scene(3, &[]), "3.5.36", "3.5.33");
+    let patch = plan_with(OperationKind::DowngradeCluster, &sample::context(3, &[]), "3.5.36", "3.5.33");
     assert!(!patch.effects().any(|effect| matches!(effect, Effect::Downgrade { .. })));
 }
 
 #[test]
 fn members_that_already_run_a_release_are_not_restarted() {
-    let plan = plan_of(OperationKind::UpgradeCluster, &sample::scene(3, &[]), "3.6.17 3.7.4 3.7.4", "3.7.4");
+    let plan = plan_with(OperationKind::UpgradeCluster, &sample::context(3, &[]), "3.6.17 3.7.4 3.7.4", "3.7.4");
     assert!(keys(&plan).contains("cluster_version upgrade_lab1_3.7.4 cluster_version_3.7"), "{}", keys(&plan));
 }
 
 #[test]
-fn a_target_in_the_wrong_direction_is_an_error() {
-    let scene = sample::scene(3, &[]);
-    let nodes = nodes(&scene, "3.6.17");
+fn rejects_a_target_in_the_wrong_direction() {
+    let context = sample::context(3, &[]);
+    let nodes = nodes(&context, "3.6.17");
     let error = |kind, to: &str| starting_version(kind, &nodes, versions(to)[0]).expect_err(to);
     assert!(error(OperationKind::UpgradeCluster, "3.5.36").contains("downgrade the cluster"));
     assert!(error(OperationKind::DowngradeCluster, "3.7.4").contains("upgrade the cluster"));
@@ -95,7 +95,7 @@ fn a_target_in_the_wrong_direction_is_an_error() {
 }
 
 #[test]
-fn a_small_cluster_needs_its_outage_confirmed() {
-    let plan = plan_of(OperationKind::UpgradeCluster, &sample::scene(1, &[]), "3.5.16", "3.5.36");
-    assert!(plan.startable() && plan.confirm.as_deref() == Some("demo"), "{:?}", plan.checks);
+fn small_cluster_requires_outage_confirmation() {
+    let plan = plan_with(OperationKind::UpgradeCluster, &sample::context(1, &[]), "3.5.16", "3.5.36");
+    assert!(plan.can_start() && plan.confirm.as_deref() == Some("demo"), "{:?}", plan.checks);
 }

@@ -5,14 +5,14 @@ use super::{
     template::{TLS_SETTINGS, Template, ancestors, parent},
 };
 use crate::{
-    config::{Change, ConfigFile, FileRole, MemberConfig},
+    config::{ConfigFile, FileRole, MemberConfig, SettingChange},
     effect::{Action, Effect},
-    membership::as_existing,
+    membership::existing_cluster_settings,
     provision::{Blueprint, Directory},
     steps::files::Ownership,
 };
 use quorate_domain::{
-    cluster::{GUIDES_UNIT, Layout},
+    cluster::{DEFAULT_UNIT, Layout},
     etcd_conf::UNIT,
     host::EtcdFacts,
     install::Footprint,
@@ -61,7 +61,7 @@ impl Template {
     /// A setting cannot be changed in the template's files.
     pub fn config_for(&self, translation: &Translation, initial_cluster: &str) -> Result<MemberConfig, String> {
         let config = &self.config;
-        let mut changes: Vec<Change<'_>> = vec![
+        let mut changes: Vec<SettingChange<'_>> = vec![
             ("name", Some(translation.to.name.clone())),
             ("initial-advertise-peer-urls", Some(translation.advertised(&self.peer_url))),
             ("advertise-client-urls", Some(self.client_urls_for(translation).join(","))),
@@ -69,18 +69,18 @@ impl Template {
             ("wal-dir", None),
             ("force-new-cluster", None),
         ];
-        changes.extend(as_existing(initial_cluster));
+        changes.extend(existing_cluster_settings(initial_cluster));
         changes.extend(config.discovery().into_iter().map(|name| (name, None)));
         for name in LISTENERS {
             changes.extend(config.get(name).map(|urls| (name, Some(translation.listeners(urls)))));
         }
-        let data_dir = self.own_path(translation, &self.data_dir);
+        let data_dir = self.translate_path(translation, &self.data_dir);
         changes.push(("data-dir", Some(data_dir)));
         for name in TLS_SETTINGS {
-            changes.extend(config.path(name).map(|path| (name, Some(self.own_path(translation, &path)))));
+            changes.extend(config.path(name).map(|path| (name, Some(self.translate_path(translation, &path)))));
         }
         if let Some(logs) = config.get("log-outputs") {
-            changes.push(("log-outputs", Some(self.own_path(translation, logs))));
+            changes.push(("log-outputs", Some(self.translate_path(translation, logs))));
         }
         config.on_host(&translation.to.hostname)?.with(&changes)
     }
@@ -91,7 +91,7 @@ impl Template {
         let has_package = from_package || host.packaged;
         // An earlier install by the console left a unit that overrides any vendor unit.
         let overridden = host.local_unit.as_deref() == Some(UNIT);
-        if !vendor_unit || self.config.unit != GUIDES_UNIT {
+        if !vendor_unit || self.config.unit != DEFAULT_UNIT {
             UnitSource::SamePath
         } else if self.packaged && has_package && !overridden {
             UnitSource::Package
@@ -113,13 +113,17 @@ impl Template {
                 _ if file.loaded_as.starts_with("/lib/") => format!("/usr{}", file.loaded_as),
                 _ => file.loaded_as.clone(),
             };
-            Some(NewFile { path, ownership: self.portable(&file.ownership), text: config.portable_text(file) })
+            Some(NewFile {
+                path,
+                ownership: self.portable_ownership(&file.ownership),
+                text: config.portable_text(file),
+            })
         };
         config.files().iter().filter_map(copy).collect()
     }
 
     /// `ownership` with only the accounts that a new host is sure to have.
-    pub fn portable(&self, ownership: &Ownership) -> Ownership {
+    pub fn portable_ownership(&self, ownership: &Ownership) -> Ownership {
         let (user, group) = (self.config.user.as_str(), self.config.group.as_str());
         let owner = if ownership.owner == user { user } else { "root" };
         Ownership::new(owner, if ownership.group == "root" { "root" } else { group }, ownership.mode)
@@ -128,18 +132,20 @@ impl Template {
     /// The accounts, directories and files of the new member. `required` are files that the host must already have.
     pub fn blueprint(&self, translation: &Translation, files: &[NewFile], required: &[String]) -> Blueprint {
         let config = &self.config;
-        let data_dir = self.own_path(translation, &self.data_dir);
+        let data_dir = self.translate_path(translation, &self.data_dir);
         let named: Vec<(String, String)> =
-            self.named_files().into_iter().map(|path| (self.own_path(translation, &path), path)).collect();
+            self.named_files().into_iter().map(|path| (self.translate_path(translation, &path), path)).collect();
         let mut leaves = vec![(data_dir.as_str(), self.data_dir.as_str())];
-        leaves.extend(named.iter().map(|(own, original)| (parent(own), parent(original))));
+        leaves.extend(named.iter().map(|(translated, original)| (parent(translated), parent(original))));
         let unchanged = [parent(&config.binary), config.working_directory.as_str()];
         leaves.extend(files.iter().map(|file| parent(&file.path)).chain(unchanged).map(|dir| (dir, dir)));
         // Sorted by path, so parents come first.
         let mut directories = BTreeMap::new();
-        for (path, original) in leaves.into_iter().flat_map(|(own, original)| ancestors(own).zip(ancestors(original))) {
-            let found = self.ownership.get(original).map(|ownership| self.portable(ownership));
-            let ownership = found.unwrap_or_else(|| Ownership::new("root", "root", 0o755));
+        for (path, original) in
+            leaves.into_iter().flat_map(|(translated, original)| ancestors(translated).zip(ancestors(original)))
+        {
+            let inherited = self.ownership.get(original).map(|ownership| self.portable_ownership(ownership));
+            let ownership = inherited.unwrap_or_else(|| Ownership::new("root", "root", 0o755));
             let shared = !path.contains("etcd") || (ownership.owner == "root" && ownership.group == "root");
             directories.insert(path, Directory { path: path.into(), ownership, shared });
         }
@@ -151,7 +157,11 @@ impl Template {
             footprint: Footprint { data_dir: data_dir.clone(), unit_files, ..self.footprint() },
             group: config.group.clone(),
             directories: directories.into_values().collect(),
-            files: paths.into_iter().chain(named.iter().map(|(own, _)| own.clone())).chain(required.to_vec()).collect(),
+            files: paths
+                .into_iter()
+                .chain(named.iter().map(|(translated, _)| translated.clone()))
+                .chain(required.to_vec())
+                .collect(),
         }
     }
 
@@ -159,6 +169,6 @@ impl Template {
     pub fn layout(&self) -> Layout {
         let yaml = self.config.files().iter().find(|file| file.role == FileRole::Yaml);
         let conf = yaml.map(|file| file.loaded_as.clone()).unwrap_or_default();
-        Layout { unit: self.config.unit.clone(), conf, not_here: String::new() }
+        Layout { unit: self.config.unit.clone(), conf, unmanaged_reason: String::new() }
     }
 }

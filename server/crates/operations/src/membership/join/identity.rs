@@ -38,7 +38,7 @@ impl Translation {
         let mut pairs: Vec<(&str, &str)> = self.dns.iter().map(|(old, new)| (old.as_str(), new.as_str())).collect();
         pairs.extend([
             (from.hostname.as_str(), to.hostname.as_str()),
-            (short(&from.hostname), short(&to.hostname)),
+            (short_hostname(&from.hostname), short_hostname(&to.hostname)),
             (from.address.as_str(), to.address.as_str()),
             (from.name.as_str(), to.name.as_str()),
         ]);
@@ -46,13 +46,13 @@ impl Translation {
         pairs.sort_by_key(|(old, _)| std::cmp::Reverse(old.len()));
         let (mut renamed, mut rest) = (String::new(), text);
         while let Some(next) = rest.chars().next() {
-            let whole = |(old, new): &(&str, &str)| {
+            let match_word = |(old, new): &(&str, &str)| {
                 let after = rest.strip_prefix(*old).filter(|after| !after.starts_with(char::is_alphanumeric))?;
                 Some(((*new).to_owned(), after))
             };
-            let found = pairs.iter().find_map(whole).filter(|_| !renamed.ends_with(char::is_alphanumeric));
-            let (part, after) = found.unwrap_or_else(|| (next.to_string(), &rest[next.len_utf8()..]));
-            renamed.push_str(&part);
+            let matched = pairs.iter().find_map(match_word).filter(|_| !renamed.ends_with(char::is_alphanumeric));
+            let (replacement, after) = matched.unwrap_or_else(|| (next.to_string(), &rest[next.len_utf8()..]));
+            renamed.push_str(&replacement);
             rest = after;
         }
         renamed
@@ -70,18 +70,20 @@ impl Translation {
 
     /// The new member's version of a comma-separated list of listen URLs.
     pub fn listeners(&self, urls: &str) -> String {
-        let own = |url| if is_local_url(url) { String::from(url) } else { with_host(url, |host| self.address(host)) };
-        distinct(urls.split(',').map(str::trim).map(own)).join(",")
+        let translate =
+            |url| if is_local_url(url) { String::from(url) } else { with_host(url, |host| self.address(host)) };
+        distinct(urls.split(',').map(str::trim).map(translate)).join(",")
     }
 
     /// The new member's address for the purpose that `old` has on the old member. Hosts can have a separate client network.
     fn address(&self, old: &str) -> String {
-        let other_network = self.to.addresses.iter().find(|own| old != self.from.address && same_network(own, old));
+        let other_network =
+            self.to.addresses.iter().find(|address| old != self.from.address && same_network(address, old));
         other_network.unwrap_or(&self.to.address).clone()
     }
 }
 
-fn short(hostname: &str) -> &str {
+fn short_hostname(hostname: &str) -> &str {
     hostname.split('.').next().unwrap_or(hostname)
 }
 
@@ -95,10 +97,10 @@ fn with_host(url: &str, host: impl FnOnce(&str) -> String) -> String {
 }
 
 /// Whether two IP addresses are in the same /24 or /64.
-pub(super) fn same_network(one: &str, other: &str) -> bool {
-    match (one.parse(), other.parse()) {
-        (Ok(IpAddr::V4(one)), Ok(IpAddr::V4(other))) => one.octets()[..3] == other.octets()[..3],
-        (Ok(IpAddr::V6(one)), Ok(IpAddr::V6(other))) => one.octets()[..8] == other.octets()[..8],
+pub(super) fn same_network(a: &str, b: &str) -> bool {
+    match (a.parse(), b.parse()) {
+        (Ok(IpAddr::V4(a)), Ok(IpAddr::V4(b))) => a.octets()[..3] == b.octets()[..3],
+        (Ok(IpAddr::V6(a)), Ok(IpAddr::V6(b))) => a.octets()[..8] == b.octets()[..8],
         _ => false,
     }
 }
@@ -110,13 +112,13 @@ pub(super) fn url_address(url: &str) -> String {
 
 /// The non-empty values in order, each once.
 pub(super) fn distinct(values: impl IntoIterator<Item = String>) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut unique = Vec::new();
     for value in values {
-        if !value.is_empty() && !found.contains(&value) {
-            found.push(value);
+        if !value.is_empty() && !unique.contains(&value) {
+            unique.push(value);
         }
     }
-    found
+    unique
 }
 
 #[cfg(test)]
@@ -152,8 +154,8 @@ mod tests {
     fn urls_keep_scheme_port_and_network() {
         let mut translation = translation();
         let listeners = "https://192.168.5.1:2379, http://10.0.0.1:2381,http://localhost:2379,http://[::]:1,unix://a:0";
-        let wanted = "https://192.168.5.4:2379,http://10.0.0.4:2381,http://localhost:2379,http://[::]:1,unix://a:0";
-        assert_eq!(translation.listeners(listeners), wanted);
+        let expected = "https://192.168.5.4:2379,http://10.0.0.4:2381,http://localhost:2379,http://[::]:1,unix://a:0";
+        assert_eq!(translation.listeners(listeners), expected);
         assert_eq!(translation.advertised("http://0.0.0.0:2379"), "http://10.0.0.4:2379");
         assert_eq!(translation.advertised("https://db1:2380"), "https://10.0.0.4:2380");
         translation.dns.insert("db1".into(), "db4".into());

@@ -4,7 +4,7 @@ use super::identity::{Identity, Translation, distinct, url_address};
 use crate::{
     certificates::TlsFiles,
     config::MemberConfig,
-    membership::{PlanningContext, Seat},
+    membership::{ClusterMember, PlanningContext},
     provision,
     steps::files::Ownership,
 };
@@ -42,7 +42,7 @@ pub(super) struct Template {
     pub client_urls: Vec<String>,
     pub data_dir: String,
     /// The settings of the other members. A path that they share is not named after one member.
-    pub shared: Vec<String>,
+    pub shared_values: Vec<String>,
     pub tls: TlsFiles,
     /// Whether its etcd was installed by the package manager.
     pub packaged: bool,
@@ -55,60 +55,65 @@ impl Template {
     ///
     /// # Errors
     /// No member's configuration can be read.
-    pub async fn read(scene: &PlanningContext, without: &[MemberId]) -> Result<Self, String> {
-        let (seat, mut template) = Self::choose(scene, without)?;
-        let failed = |why: String| format!("{}: {why}", seat.name());
-        let host = seat.connection.as_ref().ok_or_else(|| failed("host not connected".into()))?;
-        let hostname = host.run_ok(Command::new(["uname", "-n"])).await.map_err(|error| failed(error.to_string()))?;
+    pub async fn read(context: &PlanningContext, without: &[MemberId]) -> Result<Self, String> {
+        let (member, mut template) = Self::choose(context, without)?;
+        let member_error = |reason: String| format!("{}: {reason}", member.name());
+        let host = member.connection.as_ref().ok_or_else(|| member_error("host not connected".into()))?;
+        let hostname =
+            host.run_ok(Command::new(["uname", "-n"])).await.map_err(|error| member_error(error.to_string()))?;
         hostname.text().trim().clone_into(&mut template.identity.hostname);
         if template.identity.address.parse::<IpAddr>().is_err() {
             template.identity.address = peer_address(host, &template).await;
         }
-        template.tls = TlsFiles::read(host, &template.config).await.map_err(failed)?;
-        template.ownership = provision::ownership(host, template.directories()).await.map_err(failed)?;
+        template.tls = TlsFiles::read(host, &template.config).await.map_err(member_error)?;
+        template.ownership = provision::ownership(host, template.directories()).await.map_err(member_error)?;
         if template.footprint().bin_dir == BIN_DIR {
-            let known = packages::look(host).await.map_err(|error| failed(error.to_string()))?;
-            let pins = known.and_then(|known| known.of(scene.version())).unwrap_or_default();
+            let packages = packages::inspect(host).await.map_err(|error| member_error(error.to_string()))?;
+            let pins = packages.and_then(|packages| packages.for_release(context.version())).unwrap_or_default();
             template.packaged = pins.first().is_some_and(|server| server.installed.is_some());
         }
         Ok(template)
     }
 
     /// The member to copy, with the values that are known without contacting its host again.
-    pub fn choose<'s>(scene: &'s PlanningContext, without: &[MemberId]) -> Result<(&'s Seat, Self), String> {
-        let staying: Vec<&Seat> = scene.seats.iter().filter(|seat| !without.contains(&seat.listed.id)).collect();
+    pub fn choose<'s>(context: &'s PlanningContext, without: &[MemberId]) -> Result<(&'s ClusterMember, Self), String> {
+        let remaining: Vec<&ClusterMember> =
+            context.members.iter().filter(|member| !without.contains(&member.listed.id)).collect();
         let port = |url: &str| split_url(url).map_or(0, |(_, port)| port);
-        let unusual = |seat: &Seat| (port(&seat.member().client_url), port(&seat.member().peer_url)) != scene.ports();
-        let readable = staying.iter().filter_map(|seat| Some((*seat, seat.config.as_ref().ok()?)));
-        let Some((seat, config)) = readable.min_by_key(|(seat, _)| (!seat.standing.healthy, unusual(seat))) else {
-            let why = |seat: &&Seat| Some(format!("{}: {}", seat.name(), seat.config.as_ref().err()?));
-            return Err(staying.iter().filter_map(why).collect::<Vec<_>>().join("; "));
+        let unusual = |member: &ClusterMember| {
+            (port(&member.member_ref().client_url), port(&member.member_ref().peer_url)) != context.ports()
         };
-        let others = staying.iter().filter(|other| other.listed.id != seat.listed.id);
+        let readable = remaining.iter().filter_map(|member| Some((*member, member.config.as_ref().ok()?)));
+        let Some((member, config)) = readable.min_by_key(|(member, _)| (!member.state.healthy, unusual(member))) else {
+            let describe_error =
+                |member: &&ClusterMember| Some(format!("{}: {}", member.name(), member.config.as_ref().err()?));
+            return Err(remaining.iter().filter_map(describe_error).collect::<Vec<_>>().join("; "));
+        };
+        let others = remaining.iter().filter(|other| other.listed.id != member.listed.id);
         let others = others.filter_map(|other| other.config.as_ref().ok());
-        let (member, facts) = (seat.member(), seat.host.as_ref().and_then(|host| host.facts.as_ref()));
-        let recorded = seat.record.as_ref().map(|record| record.data_dir.clone()).filter(|dir| !dir.is_empty());
+        let (member_ref, facts) = (member.member_ref(), member.host.as_ref().and_then(|host| host.facts.as_ref()));
+        let recorded = member.record.as_ref().map(|record| record.data_dir.clone()).filter(|dir| !dir.is_empty());
         let data_dir = config.path("data-dir").or(recorded);
         let template = Self {
             identity: Identity {
-                name: member.name,
+                name: member_ref.name,
                 hostname: String::new(),
-                address: url_address(&member.peer_url),
+                address: url_address(&member_ref.peer_url),
                 addresses: facts.map(|facts| facts.addresses.clone()).unwrap_or_default(),
             },
             config: config.clone(),
-            peer_url: member.peer_url,
-            client_urls: distinct(std::iter::once(member.client_url).chain(seat.listed.client_urls.clone())),
+            peer_url: member_ref.peer_url,
+            client_urls: distinct(std::iter::once(member_ref.client_url).chain(member.listed.client_urls.clone())),
             data_dir: data_dir
-                .ok_or_else(|| format!("{}: data-dir is not set", seat.name()))?
+                .ok_or_else(|| format!("{}: data-dir is not set", member.name()))?
                 .trim_end_matches('/')
                 .into(),
-            shared: others.flat_map(|config| config.settings().values().cloned()).collect(),
+            shared_values: others.flat_map(|config| config.settings().values().cloned()).collect(),
             tls: TlsFiles::default(),
             packaged: false,
             ownership: BTreeMap::new(),
         };
-        Ok((seat, template))
+        Ok((member, template))
     }
 
     /// Its paths and names.
@@ -123,8 +128,8 @@ impl Template {
     }
 
     /// The new member's version of one of its paths.
-    pub fn own_path(&self, translation: &Translation, path: &str) -> String {
-        if self.shared.iter().any(|value| value == path) { path.to_owned() } else { translation.rename(path) }
+    pub fn translate_path(&self, translation: &Translation, path: &str) -> String {
+        if self.shared_values.iter().any(|value| value == path) { path.to_owned() } else { translation.rename(path) }
     }
 
     /// Its certificates, keys, trusted CAs and log files.
@@ -155,11 +160,12 @@ impl Template {
         let (mut names, to) = (BTreeMap::new(), &translation.to);
         for old in self.advertised_names() {
             let for_peers = old == url_address(&self.peer_url);
-            let own = |address: &String| *address == to.address || (!for_peers && to.addresses.contains(address));
+            let is_own_address =
+                |address: &String| *address == to.address || (!for_peers && to.addresses.contains(address));
             let candidates = distinct([translation.rename(&old), to.hostname.clone(), host.address.clone()]);
             for name in candidates.into_iter().filter(|name| is_dns_name(name)) {
                 let answers = join_all(peers.iter().map(|peer| resolve(peer, &name))).await;
-                if answers.iter().all(|addresses| addresses.iter().any(own)) {
+                if answers.iter().all(|addresses| addresses.iter().any(is_own_address)) {
                     names.insert(old.clone(), name);
                     break;
                 }
@@ -182,10 +188,10 @@ fn is_dns_name(host: &str) -> bool {
 /// The IP address behind the name that the member advertises to peers; empty if it is unknown.
 async fn peer_address(host: &Host, template: &Template) -> String {
     let listeners = template.config.get("listen-peer-urls").unwrap_or_default().split(',').map(str::trim);
-    let mut found = distinct(listeners.filter(|url| !is_local_url(url)).map(url_address));
-    found.extend(resolve(host, &template.identity.address).await);
+    let mut candidates = distinct(listeners.filter(|url| !is_local_url(url)).map(url_address));
+    candidates.extend(resolve(host, &template.identity.address).await);
     let routable = |address: &String| address.parse::<IpAddr>().is_ok_and(|ip| !ip.is_loopback());
-    found.into_iter().find(routable).unwrap_or_default()
+    candidates.into_iter().find(routable).unwrap_or_default()
 }
 
 /// The addresses that `name` has on `host`.

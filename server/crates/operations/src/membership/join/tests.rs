@@ -1,6 +1,6 @@
 use super::{
     identity::Identity,
-    look::{default_source, names_are_free, template_checks, vacate},
+    inspect::{assume_removed, check_names_are_free, default_source, template_checks},
     tls::Sources,
     *,
 };
@@ -24,8 +24,8 @@ use std::collections::BTreeMap;
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000);
 
-fn template(scene: &PlanningContext) -> Template {
-    let (_, mut template) = Template::choose(scene, &[]).expect("a readable member");
+fn template(context: &PlanningContext) -> Template {
+    let (_, mut template) = Template::choose(context, &[]).expect("a readable member");
     template.identity.hostname.clone_from(&template.identity.name);
     template
 }
@@ -37,50 +37,50 @@ fn translation(template: &Template, host: &HostSummary) -> Translation {
 }
 
 /// The hosts with these numbers join `scene` after `leaving` were removed.
-pub(crate) fn joining(scene: &PlanningContext, numbers: &[u8], leaving: &[&Seat]) -> Joining {
+pub(crate) fn join_plan(context: &PlanningContext, numbers: &[u8], leaving: &[&ClusterMember]) -> JoinPlan {
     let hosts: Vec<HostSummary> = numbers.iter().map(|n| host(*n)).collect();
-    let member =
+    let install_member =
         |h: &HostSummary| InstallMember { host: h.id.clone(), name: h.name.clone(), address: h.address.clone() };
     let request = JoinRequest {
-        members: &mut hosts.iter().map(member).collect(),
+        members: &mut hosts.iter().map(install_member).collect(),
         source: &mut None,
         download_url: &mut "http://mirror".to_owned(),
         token: "20261125-ab12cd34",
         leaving,
     };
-    let (mut joining, template) = (Joining::new(scene, &request, hosts.clone()), template(scene));
+    let (mut joining, template) = (JoinPlan::new(context, &request, hosts.clone()), template(context));
     let translations = hosts.iter().map(|host| translation(&template, host)).collect();
     let installed = vec![EtcdFacts::default(); hosts.len()];
-    let blueprints = joining.derive(scene, &template, translations, &installed).expect("a configuration");
-    joining.survey = Survey::of(hosts.iter().map(facts).collect());
-    joining.survey.hosts.iter_mut().zip(blueprints).for_each(|(seen, blueprint)| seen.blueprint = blueprint);
-    joining.release = Resolved::of_archive(&joining.params, Arch::Amd64, "ab12");
+    let blueprints = joining.derive(context, &template, translations, &installed).expect("a configuration");
+    joining.survey = Survey::from_facts(hosts.iter().map(facts).collect());
+    joining.survey.hosts.iter_mut().zip(blueprints).for_each(|(surveyed, blueprint)| surveyed.blueprint = blueprint);
+    joining.release = ResolvedRelease::of_archive(&joining.params, Arch::Amd64, "ab12");
     joining
 }
 
 #[test]
 fn members_join_one_at_a_time_and_each_lists_the_earlier_ones() {
-    let scene = sample::scene(3, &[]);
-    let two = joining(&scene, &[4, 5], &[]);
-    assert_eq!(sample::names(&two.target(&scene, 0)), ["lab1", "lab2", "lab3"]);
-    assert_eq!(sample::names(&two.target(&scene, 2)), ["lab1", "lab2", "lab3", "lab4", "lab5"]);
-    let members = |i: usize| two.new[i].config.get("initial-cluster").expect("set");
+    let context = sample::context(3, &[]);
+    let joining = join_plan(&context, &[4, 5], &[]);
+    assert_eq!(sample::names(&joining.target(&context, 0)), ["lab1", "lab2", "lab3"]);
+    assert_eq!(sample::names(&joining.target(&context, 2)), ["lab1", "lab2", "lab3", "lab4", "lab5"]);
+    let members = |i: usize| joining.new_members[i].config.get("initial-cluster").expect("set");
     assert!(members(0).ends_with("lab3=http://10.77.0.13:2380,lab4=http://10.77.0.14:2380"));
     assert!(members(1).ends_with("lab4=http://10.77.0.14:2380,lab5=http://10.77.0.15:2380"));
-    let steps = two.steps(&scene, false);
+    let steps = joining.steps(&context, false);
     let keys: Vec<&str> = steps.iter().map(|step| step.key.as_str()).collect();
-    let at = keys.iter().position(|key| *key == "add_lab4").expect("step");
-    assert_eq!(keys[at..at + 5], ["add_lab4", "start_lab4", "catch_up_lab4", "promote_lab4", "add_lab5"]);
+    let start = keys.iter().position(|key| *key == "add_lab4").expect("step");
+    assert_eq!(keys[start..start + 5], ["add_lab4", "start_lab4", "catch_up_lab4", "promote_lab4", "add_lab5"]);
     let updated = &steps.iter().find(|step| step.key == "later_members").expect("step").lanes;
     assert_eq!(updated.len(), 1);
     assert!(serde_json::to_string(&updated[0].actions).expect("json").contains("lab5=http://10.77.0.15:2380"));
-    assert!(!joining(&scene, &[4], &[]).steps(&scene, false).iter().any(|step| step.key == "later_members"));
+    assert!(!join_plan(&context, &[4], &[]).steps(&context, false).iter().any(|step| step.key == "later_members"));
 }
 
 #[test]
-fn a_rollback_removes_the_member_before_it_stops_etcd() {
-    let scene = sample::scene(1, &[]);
-    let steps = joining(&scene, &[4], &[]).steps(&scene, false);
+fn rollback_removes_the_member_before_stopping_etcd() {
+    let context = sample::context(1, &[]);
+    let steps = join_plan(&context, &[4], &[]).steps(&context, false);
     let lane = |key: &str| &steps.iter().find(|step| step.key == key).expect("step").lanes[0];
     let undo = |key: &str| serde_json::to_string(&lane(key).undo).expect("json");
     assert!(undo("promote_lab4").contains("\"remove\"") && undo("add_lab4").contains("\"remove\""));
@@ -90,43 +90,43 @@ fn a_rollback_removes_the_member_before_it_stops_etcd() {
 }
 
 #[test]
-fn a_host_is_free_only_of_what_the_removal_stops_and_moves_aside() {
-    let mut scene = sample::scene(3, &[]);
-    let failed = |scene: &PlanningContext| -> Vec<String> {
-        let leaving = [&scene.seats[2]];
-        let mut new = joining(scene, &[3], &leaving);
-        new.hosts[0].cluster = Some(scene.record.id.clone());
-        if let Ok(facts) = &mut new.survey.hosts[0].facts {
+fn reused_host_passes_only_the_checks_that_the_removal_resolves() {
+    let mut context = sample::context(3, &[]);
+    let failed_checks = |context: &PlanningContext| -> Vec<String> {
+        let leaving = [&context.members[2]];
+        let mut joining = join_plan(context, &[3], &leaving);
+        joining.hosts[0].cluster = Some(context.record.id.clone());
+        if let Ok(facts) = &mut joining.survey.hosts[0].facts {
             (facts.etcd.running, facts.etcd.data_dir_has_member) = (true, true);
         }
-        vacate(&mut new.hosts[0], &mut new.survey.hosts[0], &leaving, &new.params);
-        let checks = new.survey.checks(&new.params, &new.hosts).into_iter();
+        assume_removed(&mut joining.hosts[0], &mut joining.survey.hosts[0], &leaving, &joining.params);
+        let checks = joining.survey.checks(&joining.params, &joining.hosts).into_iter();
         checks.filter(|check| check.verdict == Verdict::Fail).map(|check| check.name).collect()
     };
-    assert_eq!(failed(&scene), Vec::<String>::new());
+    assert_eq!(failed_checks(&context), Vec::<String>::new());
     // The member was down when the cluster was adopted.
-    if let Some(record) = &mut scene.seats[2].record {
+    if let Some(record) = &mut context.members[2].record {
         (record.data_dir, record.layout.unit) = (String::new(), String::new());
     }
-    assert_eq!(failed(&scene), ["etcd_running", "data_dir"]);
+    assert_eq!(failed_checks(&context), ["etcd_running", "data_dir"]);
 }
 
 #[test]
-fn a_removed_member_is_not_listed() {
-    let scene = sample::scene(3, &[3]);
-    let one = joining(&scene, &[4], &[&scene.seats[2]]);
-    assert_eq!(sample::names(&one.target(&scene, 1)), ["lab1", "lab2", "lab4"]);
-    let wanted = "lab1=http://10.77.0.11:2380,lab2=http://10.77.0.12:2380,lab4=http://10.77.0.14:2380";
-    assert_eq!(one.initial_cluster(&scene, 1), wanted);
-    assert_eq!(one.records(&scene, 0).len(), 2);
+fn removed_member_is_not_listed() {
+    let context = sample::context(3, &[3]);
+    let joining = join_plan(&context, &[4], &[&context.members[2]]);
+    assert_eq!(sample::names(&joining.target(&context, 1)), ["lab1", "lab2", "lab4"]);
+    let expected = "lab1=http://10.77.0.11:2380,lab2=http://10.77.0.12:2380,lab4=http://10.77.0.14:2380";
+    assert_eq!(joining.initial_cluster(&context, 1), expected);
+    assert_eq!(joining.records(&context, 0).len(), 2);
 }
 
 #[test]
-fn a_name_or_an_address_of_another_member_is_refused_at_its_field() {
-    let scene = sample::scene(3, &[]);
+fn rejects_the_name_or_address_of_an_existing_member() {
+    let context = sample::context(3, &[]);
     let fields = |name: &str, address: &str| {
         let member = InstallMember { host: host(4).id, name: name.into(), address: address.into() };
-        match names_are_free(&scene, &[member], &[]) {
+        match check_names_are_free(&context, &[member], &[]) {
             Err(PlanError::Invalid(errors)) => errors.into_iter().map(|e| e.field).collect(),
             _ => Vec::new(),
         }
@@ -137,16 +137,16 @@ fn a_name_or_an_address_of_another_member_is_refused_at_its_field() {
 }
 
 #[test]
-fn only_the_members_own_settings_change() {
-    let mut scene = sample::scene(1, &[]);
-    scene.seats[0].config = Ok(MemberConfig::of_environment(
+fn only_member_specific_settings_change() {
+    let mut context = sample::context(1, &[]);
+    context.members[0].config = Ok(MemberConfig::from_environment(
         "ETCD_NAME=lab1\nETCD_DATA_DIR=/data/lab1.etcd\nETCD_WAL_DIR=/wal\nETCD_DISCOVERY_SRV=example.net\n\
          ETCD_LISTEN_PEER_URLS=https://0.0.0.0:2380\nETCD_LISTEN_METRICS_URLS=http://10.77.0.11:2381\n\
          ETCD_PEER_KEY_FILE=/etc/ssl/member-lab1-key.pem\nETCD_FORCE_NEW_CLUSTER=true\nETCD_LOG_LEVEL=warn\n",
     ));
-    scene.seats[0].listed.peer_urls = vec!["https://10.77.0.11:2380".into()];
-    let new = joining(&scene, &[4], &[]).new.remove(0);
-    for (name, wanted) in [
+    context.members[0].listed.peer_urls = vec!["https://10.77.0.11:2380".into()];
+    let new = join_plan(&context, &[4], &[]).new_members.remove(0);
+    for (name, expected) in [
         ("name", Some("lab4")),
         ("data-dir", Some("/data/lab4.etcd")),
         ("initial-advertise-peer-urls", Some("https://10.77.0.14:2380")),
@@ -159,15 +159,15 @@ fn only_the_members_own_settings_change() {
         ("discovery-srv", None),
         ("force-new-cluster", None),
     ] {
-        assert_eq!(new.config.get(name), wanted, "{name}");
+        assert_eq!(new.config.get(name), expected, "{name}");
     }
     assert_eq!((new.record.data_dir.as_str(), new.record.layout.conf.as_str()), ("/data/lab4.etcd", ""));
-    let checks = template_checks(&template(&scene));
+    let checks = template_checks(&template(&context));
     assert_eq!(checks.iter().map(|check| check.name.as_str()).collect::<Vec<_>>(), ["wal_dir"]);
 }
 
 #[test]
-fn the_default_source_is_the_package_only_where_the_members_use_it_and_the_host_offers_it() {
+fn default_source_is_the_package_only_if_used_and_available() {
     let version = Version::new(3, 5, 16);
     let offering = |offered: &str| {
         let package = Package { name: "etcd".into(), installed: None, held: false, offered: vec![offered.into()] };
@@ -181,7 +181,7 @@ fn the_default_source_is_the_package_only_where_the_members_use_it_and_the_host_
 }
 
 #[test]
-fn a_certificate_comes_from_the_ca_or_stays_on_the_host_and_has_an_allowed_common_name() {
+fn certificate_is_issued_or_reused_with_an_allowed_common_name() {
     let ca = Authority::generate("ca", NOW).expect("a CA");
     let files = |common_name: &str, names: &[&str]| {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
@@ -192,11 +192,11 @@ fn a_certificate_comes_from_the_ca_or_stays_on_the_host_and_has_an_allowed_commo
         let trust = TrustFile { sides, path: "/tls/ca.pem".into(), ownership, pem, cas: Vec::new() };
         TlsFiles { pairs: vec![pair], trust: vec![trust] }
     };
-    let mut scene = sample::scene(1, &[]);
-    scene.seats[0].config = Ok(MemberConfig::of_environment("ETCD_NAME=lab1\nETCD_PEER_CERT_ALLOWED_CN=peers\n"));
-    let mut template = template(&scene);
+    let mut context = sample::context(1, &[]);
+    context.members[0].config = Ok(MemberConfig::from_environment("ETCD_NAME=lab1\nETCD_PEER_CERT_ALLOWED_CN=peers\n"));
+    let mut template = template(&context);
     template.tls = files("lab1", &["10.77.0.11", "lab1", "balancer.example.net"]);
-    let new = joining(&scene, &[4], &[]).new.remove(0);
+    let new = join_plan(&context, &[4], &[]).new_members.remove(0);
     let plan = |pki: &ClusterPki, present: &TlsFiles| {
         template.certificates(&new.translation, &new.config, &Sources { pki, present, now: NOW })
     };

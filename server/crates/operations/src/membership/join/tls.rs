@@ -56,25 +56,27 @@ impl Template {
         sources: &Sources<'_>,
     ) -> Certificates {
         let mut planned = Certificates::default();
-        for trust in self.tls.trust.iter().filter(|file| !SYSTEM_BUNDLES.iter().any(|own| file.path.starts_with(own))) {
-            let path = self.own_path(translation, &trust.path);
-            let file = NewFile { path, ownership: self.portable(&trust.ownership), text: trust.pem.clone() };
+        for trust in
+            self.tls.trust.iter().filter(|file| !SYSTEM_BUNDLES.iter().any(|prefix| file.path.starts_with(prefix)))
+        {
+            let path = self.translate_path(translation, &trust.path);
+            let file = NewFile { path, ownership: self.portable_ownership(&trust.ownership), text: trust.pem.clone() };
             planned.actions.push(file.put(None));
             planned.paths.push(file.path);
         }
         for pair in &self.tls.pairs {
             let (certificate, key) =
-                (self.own_path(translation, &pair.certificate), self.own_path(translation, &pair.key));
-            let needs = Needs::of(config, pair, &translation.to.name);
-            let issuer = needs.issuer(sources.pki, &self.tls, sources.now);
+                (self.translate_path(translation, &pair.certificate), self.translate_path(translation, &pair.key));
+            let requirements = CertificateRequirements::new(config, pair, &translation.to.name);
+            let issuer = requirements.issuer(sources.pki, &self.tls, sources.now);
             let present = sources.present.pairs.iter().find(|pair| pair.certificate == certificate);
             match issuer {
                 Ok(issuer) => {
                     planned.paths.extend([certificate.clone(), key.clone()]);
                     let write = PkiWork::WriteCertificate {
                         issuer,
-                        common_name: needs.common_name(translation.rename(&pair.info.common_name)),
-                        names: needs.all_names(translation, config, &pair.info),
+                        common_name: requirements.common_name(translation.rename(&pair.info.common_name)),
+                        names: requirements.all_names(translation, config, &pair.info),
                         certificate,
                         key,
                         owner: config.user.clone(),
@@ -82,9 +84,9 @@ impl Template {
                     };
                     planned.actions.push(write.into());
                 }
-                Err(_) if present.is_some_and(|pair| needs.met_by(&pair.info, &self.tls, sources.now)) => {
-                    let answer = format!("keeps the certificate in {certificate}, which the members trust");
-                    planned.checks.push(Check::new("certificate", needs.member, Verdict::Pass, answer, ""));
+                Err(_) if present.is_some_and(|pair| requirements.met_by(&pair.info, &self.tls, sources.now)) => {
+                    let message = format!("keeps the certificate in {certificate}, which the members trust");
+                    planned.checks.push(Check::new("certificate", requirements.member, Verdict::Pass, message, ""));
                 }
                 Err(check) if planned.checks.contains(&check) => {}
                 Err(check) => planned.checks.push(check),
@@ -96,46 +98,50 @@ impl Template {
 }
 
 /// What the other members and clients require of one certificate of a new member.
-struct Needs<'a> {
+struct CertificateRequirements<'a> {
     member: &'a str,
     /// The subject alternative names that it must have.
     names: Vec<String>,
     /// The Common Names that peers accept; empty for any.
-    allowed: Vec<&'a str>,
+    allowed_common_names: Vec<&'a str>,
 }
 
-impl<'a> Needs<'a> {
-    fn of(config: &'a MemberConfig, pair: &KeyPairFiles, member: &'a str) -> Self {
+impl<'a> CertificateRequirements<'a> {
+    fn new(config: &'a MemberConfig, pair: &KeyPairFiles, member: &'a str) -> Self {
         let (mut names, mut allowed) = (Vec::new(), Vec::new());
         if pair.sides.contains(&Side::Client) {
-            names.extend(list(config, "advertise-client-urls").map(url_address));
+            names.extend(list_setting(config, "advertise-client-urls").map(url_address));
         }
         if pair.sides.contains(&Side::Peer) {
-            names.extend(list(config, "initial-advertise-peer-urls").map(url_address));
-            let hostnames: Vec<&str> = list(config, "peer-cert-allowed-hostname").collect();
+            names.extend(list_setting(config, "initial-advertise-peer-urls").map(url_address));
+            let hostnames: Vec<&str> = list_setting(config, "peer-cert-allowed-hostname").collect();
             if !hostnames.iter().any(|hostname| names.iter().any(|name| name == hostname)) {
                 names.extend(hostnames.first().map(|hostname| (*hostname).to_owned()));
             }
-            allowed.extend(list(config, "peer-cert-allowed-cn"));
+            allowed.extend(list_setting(config, "peer-cert-allowed-cn"));
         }
-        Self { member, names: distinct(names), allowed }
+        Self { member, names: distinct(names), allowed_common_names: allowed }
     }
 
     fn allows(&self, common_name: &str) -> bool {
-        self.allowed.is_empty() || self.allowed.contains(&common_name)
+        self.allowed_common_names.is_empty() || self.allowed_common_names.contains(&common_name)
     }
 
     fn common_name(&self, preferred: String) -> String {
-        self.allowed.first().filter(|_| !self.allows(&preferred)).map_or(preferred, |name| (*name).to_owned())
+        self.allowed_common_names
+            .first()
+            .filter(|_| !self.allows(&preferred))
+            .map_or(preferred, |name| (*name).to_owned())
     }
 
     fn issuer(&self, pki: &ClusterPki, peers: &TlsFiles, now: Timestamp) -> Result<Issuer, Check> {
         let issuer = certificates::issuer(pki, self.member, &self.names, peers, now)?;
         match (&issuer, pki.supplied.get(self.member)) {
             (Issuer::Supplied { .. }, Some(info)) if !self.allows(&info.common_name) => {
-                let answer = format!("peer-cert-allowed-cn rejects the uploaded certificate \"{}\"", info.subject);
-                let advice = format!("Upload a certificate with the Common Name {}", self.allowed.join(" or "));
-                Err(Check::new("certificate", self.member, Verdict::Fail, answer, advice))
+                let message = format!("peer-cert-allowed-cn rejects the uploaded certificate \"{}\"", info.subject);
+                let advice =
+                    format!("Upload a certificate with the Common Name {}", self.allowed_common_names.join(" or "));
+                Err(Check::new("certificate", self.member, Verdict::Fail, message, advice))
             }
             _ => Ok(issuer),
         }
@@ -149,8 +155,8 @@ impl<'a> Needs<'a> {
 
     /// The names for a new certificate. Those of the template's certificate can include a load balancer.
     fn all_names(&self, translation: &Translation, config: &MemberConfig, model: &CertificateInfo) -> Vec<String> {
-        let listeners =
-            list(config, "listen-client-urls").filter(|url| !is_local_url(url) || is_loopback(&url_address(url)));
+        let listeners = list_setting(config, "listen-client-urls")
+            .filter(|url| !is_local_url(url) || is_loopback(&url_address(url)));
         let inherited = model.names.iter().filter(|name| !translation.from.addresses.contains(name));
         let mut names = self.names.clone();
         // etcd compares a peer's source address with its certificate.
@@ -160,7 +166,7 @@ impl<'a> Needs<'a> {
     }
 }
 
-fn list<'a>(config: &'a MemberConfig, setting: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+fn list_setting<'a>(config: &'a MemberConfig, setting: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     let values = config.get(setting).unwrap_or_default().split(',');
     values.map(|value| value.trim_matches(['[', ']', '"', '\'', ' '])).filter(|value| !value.is_empty())
 }

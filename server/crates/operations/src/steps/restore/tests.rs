@@ -1,10 +1,10 @@
 //! Directories that change places, and when a member counts as stopped.
 
 use super::*;
-use quorate_domain::{SnapshotId, wide::Wide};
+use quorate_domain::{SnapshotId, json_u64::JsonU64};
 
-fn begin(wal_dir: Option<&'static str>, bump: Option<u64>) -> Begin<'static> {
-    Begin {
+fn spec(wal_dir: Option<&'static str>, bump: Option<u64>) -> RestoreSpec<'static> {
+    RestoreSpec {
         data_dir: "/var/lib/etcd",
         wal_dir,
         owner: "etcd:etcd",
@@ -18,57 +18,65 @@ fn begin(wal_dir: Option<&'static str>, bump: Option<u64>) -> Begin<'static> {
 }
 
 fn snapshot() -> SnapshotRef {
-    SnapshotRef { id: SnapshotId::from_random([1; 10]), name: "x.db".into(), sha256: "ab".into(), bytes: Wide(1 << 30) }
+    SnapshotRef {
+        id: SnapshotId::from_random([1; 10]),
+        name: "x.db".into(),
+        sha256: "ab".into(),
+        bytes: JsonU64(1 << 30),
+    }
 }
 
-fn text(part: &impl serde::Serialize) -> String {
-    serde_json::to_string(part).expect("json")
+fn to_json(value: &impl serde::Serialize) -> String {
+    serde_json::to_string(value).expect("json")
 }
 
 #[test]
-fn the_command_is_etcdutls_with_all_that_makes_it_another_cluster() {
-    let argv = begin(None, Some(7)).restore(true).argv;
-    let at = argv.iter().position(|word| word == "/usr/bin/etcdutl").expect("etcdutl");
+fn restore_command_has_the_new_cluster_flags() {
+    let argv = spec(None, Some(7)).restore(true).argv;
+    let start = argv.iter().position(|arg| arg == "/usr/bin/etcdutl").expect("etcdutl");
     assert_eq!(
-        argv[at..].join(" "),
+        argv[start..].join(" "),
         "/usr/bin/etcdutl snapshot restore /var/lib/etcd/.restore-tok.db --data-dir /var/lib/etcd/.restore-tok.part \
          --name lab1 --initial-cluster lab1=http://10.77.0.11:2380 --initial-cluster-token tok \
          --initial-advertise-peer-urls http://10.77.0.11:2380 --bump-revision 7 --mark-compacted"
     );
-    let copied = begin(Some("/wal"), None).restore(false).argv.join(" ");
+    let copied = spec(Some("/wal"), None).restore(false).argv.join(" ");
     assert!(copied.ends_with("--wal-dir /wal/.restore-tok --skip-hash-check"), "{copied}");
 }
 
 #[test]
-fn old_data_is_set_aside_and_comes_back() {
+fn restore_sets_old_data_aside_and_rollback_returns_it() {
     for wal in [None, Some("/wal")] {
-        let begin = begin(wal, None);
-        let done = text(&begin.set_aside().then(begin.place()).actions);
-        assert!(!done.contains("\"rm\"") && done.contains("/var/lib/etcd/aside-tok/member"), "{done}");
-        let undo = text(&begin.set_aside().then(begin.place()).undo);
-        let (away, back) = (undo.find("aside-tok/restored"), undo.rfind("aside-tok/member"));
-        assert!(away < back && away.is_some(), "what was restored makes room first: {undo}");
-        assert_eq!(done.contains("*.wal"), wal.is_some());
+        let spec = spec(wal, None);
+        let json = to_json(&spec.set_aside().then(spec.move_into_place()).actions);
+        assert!(!json.contains("\"rm\"") && json.contains("/var/lib/etcd/aside-tok/member"), "{json}");
+        let undo = to_json(&spec.set_aside().then(spec.move_into_place()).undo);
+        let (restored_moved, old_returned) = (undo.find("aside-tok/restored"), undo.rfind("aside-tok/member"));
+        assert!(
+            restored_moved < old_returned && restored_moved.is_some(),
+            "what was restored makes room first: {undo}"
+        );
+        assert_eq!(json.contains("*.wal"), wal.is_some());
     }
 }
 
 #[test]
-fn what_is_fetched_is_held_against_the_reviewed_digest_and_a_wrong_file_goes() {
-    let done = text(&begin(None, None).prepare(&snapshot(), true).actions);
-    let at = |text: &str| done.find(text).expect("there");
-    assert!(at("bring") < at("sha256sum") && at("sha256sum") < at("etcdutl"), "{done}");
+fn uploaded_snapshot_is_verified_before_the_restore() {
+    let json = to_json(&spec(None, None).prepare(&snapshot(), true).actions);
+    let position = |text: &str| json.find(text).expect("there");
+    assert!(position("bring") < position("sha256sum") && position("sha256sum") < position("etcdutl"), "{json}");
 }
 
 #[test]
 fn every_script_is_valid_shell() {
-    for script in [RESTORE, MOVE_LOG, STOP, STOPPED] {
+    for script in [RESTORE_SCRIPT, MOVE_WAL_SCRIPT, STOP_SCRIPT, IS_STOPPED_SCRIPT] {
         let check = std::process::Command::new("sh").args(["-n", "-c", script]).status().expect("sh runs");
         assert!(check.success(), "{script}");
     }
 }
 
 #[test]
-fn a_port_counts_as_closed_only_if_somebody_looked() {
+fn stopped_check_requires_inactive_unit_free_ports_and_closed_files() {
     let programs = tempfile::tempdir().expect("a directory");
     let program = |name: &str, text: &str| {
         let path = programs.path().join(name);
@@ -78,29 +86,29 @@ fn a_port_counts_as_closed_only_if_somebody_looked() {
     let path = format!("{}:{}", programs.path().display(), std::env::var("PATH").expect("a path"));
     let data = tempfile::tempdir().expect("a directory");
     program("ss", "exit 127");
-    let closed = |systemctl: &str, port: u16| {
+    let is_down = |systemctl: &str, port: u16| {
         program("systemctl", systemctl);
-        let Condition::Succeeds { argv } = stopped("etcd.service", data.path().to_str().expect("text"), [1, port])
+        let Condition::Succeeds { argv } = is_stopped("etcd.service", data.path().to_str().expect("text"), [1, port])
         else {
             panic!("a command")
         };
-        let ended = std::process::Command::new(&argv[0]).args(&argv[1..]).env("PATH", &path).status();
-        ended.expect("runs").success()
+        let status = std::process::Command::new(&argv[0]).args(&argv[1..]).env("PATH", &path).status();
+        status.expect("runs").success()
     };
-    assert!(closed("echo inactive", 2), "ss is not needed");
-    assert!(!closed("echo active", 2));
+    assert!(is_down("echo inactive", 2), "ss is not needed");
+    assert!(!is_down("echo active", 2));
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    assert!(!closed("echo inactive", listener.local_addr().expect("an address").port()));
-    assert!(!closed("exit 1", 2), "nobody looked");
+    assert!(!is_down("echo inactive", listener.local_addr().expect("an address").port()));
+    assert!(!is_down("exit 1", 2), "nobody looked");
     std::fs::create_dir(data.path().join("member")).expect("made");
-    let held = std::fs::File::create(data.path().join("member/db")).expect("opened");
-    assert!(!closed("echo inactive", 2), "a process has its data open, whoever started it");
-    drop(held);
+    let open_file = std::fs::File::create(data.path().join("member/db")).expect("opened");
+    assert!(!is_down("echo inactive", 2), "a process has its data open, whoever started it");
+    drop(open_file);
 }
 
 #[test]
-fn a_slow_line_has_five_times_as_long_as_a_slow_disk() {
-    assert_eq!((seconds_for(5 << 30), carry_seconds_for(5 << 30)), (120 + 1024, 60 + 5120));
+fn transfer_timeout_assumes_a_fifth_of_the_disk_speed() {
+    assert_eq!((processing_seconds(5 << 30), transfer_seconds(5 << 30)), (120 + 1024, 60 + 5120));
 }
 
 /// Runs the commands of `actions` that touch files, as a host would.
@@ -116,13 +124,13 @@ fn run(actions: &[Action]) {
             continue;
         }
         let Effect::Run(run) = &action.effect else { panic!("a command") };
-        let ended = std::process::Command::new(&run.argv[0]).args(&run.argv[1..]).status().expect("runs");
-        assert!(ended.success(), "{:?}", run.argv);
+        let status = std::process::Command::new(&run.argv[0]).args(&run.argv[1..]).status().expect("runs");
+        assert!(status.success(), "{:?}", run.argv);
     }
 }
 
 #[test]
-fn real_directories_change_places_twice_over_and_come_back_with_every_file() {
+fn directory_moves_are_idempotent_and_reversible() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = |name: &str| dir.path().join(name).to_str().expect("text").to_owned();
     let (data, wal) = (path("data"), path("wal"));
@@ -136,19 +144,19 @@ fn real_directories_change_places_twice_over_and_come_back_with_every_file() {
     write(format!("{data}/.restore-tok/member/snap/db"), "new");
     write(format!("{wal}/0.wal"), "old");
     write(format!("{wal}/.restore-tok/0.wal"), "new");
-    let begin = Begin { data_dir: &data, wal_dir: Some(&wal), ..begin(None, None) };
-    for part in [begin.set_aside(), begin.place()] {
-        run(&part.actions);
-        run(&part.actions);
+    let spec = RestoreSpec { data_dir: &data, wal_dir: Some(&wal), ..spec(None, None) };
+    for work in [spec.set_aside(), spec.move_into_place()] {
+        run(&work.actions);
+        run(&work.actions);
     }
     assert_eq!(read(&format!("{data}/member/snap/db")).as_deref(), Some("new"));
     assert_eq!(read(&format!("{wal}/0.wal")).as_deref(), Some("new"));
-    write(begin.database(), "left by a console that died");
-    run(&begin.tidy());
-    assert!(!std::path::Path::new(&begin.database()).exists(), "nothing is left of what was brought");
-    for part in [begin.place(), begin.set_aside()] {
-        run(&part.undo);
-        run(&part.undo);
+    write(spec.database_path(), "left by a console that died");
+    run(&spec.clean_up());
+    assert!(!std::path::Path::new(&spec.database_path()).exists(), "nothing is left of what was brought");
+    for work in [spec.move_into_place(), spec.set_aside()] {
+        run(&work.undo);
+        run(&work.undo);
     }
     assert_eq!(read(&format!("{data}/member/snap/db")).as_deref(), Some("old"));
     assert_eq!(read(&format!("{wal}/0.wal")).as_deref(), Some("old"));
@@ -158,17 +166,17 @@ fn real_directories_change_places_twice_over_and_come_back_with_every_file() {
     write(format!("{data}/.restore-tok/member/snap/db"), "new");
     std::fs::remove_dir_all(format!("{data}/aside-tok")).expect("removed");
     std::fs::remove_dir_all(format!("{wal}/aside-tok")).expect("removed");
-    run(&begin.set_aside().then(begin.place()).actions);
-    let later = Begin { token: "later", ..begin.clone() };
-    for part in [later.set_aside(), later.bring_back("tok")] {
-        run(&part.actions);
-        run(&part.actions);
+    run(&spec.set_aside().then(spec.move_into_place()).actions);
+    let later = RestoreSpec { token: "later", ..spec.clone() };
+    for work in [later.set_aside(), later.move_back("tok")] {
+        run(&work.actions);
+        run(&work.actions);
     }
     assert_eq!(read(&format!("{data}/member/snap/db")).as_deref(), Some("old"));
     assert_eq!(read(&format!("{wal}/0.wal")).as_deref(), Some("old"));
-    for part in [later.bring_back("tok"), later.set_aside()] {
-        run(&part.undo);
-        run(&part.undo);
+    for work in [later.move_back("tok"), later.set_aside()] {
+        run(&work.undo);
+        run(&work.undo);
     }
     assert_eq!(read(&format!("{data}/member/snap/db")).as_deref(), Some("new"));
 }

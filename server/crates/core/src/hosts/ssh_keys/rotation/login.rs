@@ -1,24 +1,24 @@
 //! Replaces the console's key on one host. The old key is removed only after the new one works alone, and is put back
 //! over the open connection if the login then fails.
 
-use quorate_domain::host::KeyPlaced;
+use quorate_domain::host::KeyInstallResult;
 use quorate_operations::{
-    effect::WhichKey,
-    executor::{TRIES, pause_after},
+    effect::SshKeySlot,
+    executor::{MIN_ATTEMPTS, retry_delay},
 };
 use quorate_remote::{ConsoleKey, HostPool, RemoteError, Target};
 use std::slice;
 
 /// What is said of a login that lost both keys.
-const LOST: &str = "~/.ssh/authorized_keys was modified concurrently, and the console's remaining key was lost. The key was added \
+const KEY_LOST_MESSAGE: &str = "~/.ssh/authorized_keys was modified concurrently, and the console's remaining key was lost. The key was added \
  again, without options: check the file for other missing entries";
 
 /// The console's own keys, as one host needs them.
-pub(super) struct Keys<'a> {
-    pub present: &'a ConsoleKey,
+pub(super) struct RotationKeys<'a> {
+    pub current: &'a ConsoleKey,
     /// The one of before that the host has, or else the newest.
-    pub of_before: &'a ConsoleKey,
-    pub all_before: Vec<ConsoleKey>,
+    pub previous: &'a ConsoleKey,
+    pub all_previous: Vec<ConsoleKey>,
 }
 
 /// Lets a key in or shuts it out. It is tried again when the connection breaks, as often as the executor would: that sees no failure here,
@@ -26,66 +26,71 @@ pub(super) struct Keys<'a> {
 pub(super) async fn change(
     pool: &HostPool,
     target: &Target,
-    keys: &Keys<'_>,
-    which: WhichKey,
-    lets_in: bool,
+    keys: &RotationKeys<'_>,
+    which: SshKeySlot,
+    authorize: bool,
 ) -> Result<(), RemoteError> {
-    let present = slice::from_ref(keys.present);
-    let mut tried = 1;
+    let current = slice::from_ref(keys.current);
+    let mut attempt = 1;
     loop {
-        let done = match (lets_in, which) {
-            (true, WhichKey::Present) => let_in(pool, target, keys.present, &keys.all_before).await,
-            (true, WhichKey::Before) => let_in(pool, target, keys.of_before, present).await,
-            (false, WhichKey::Present) => shut_out(pool, target, present, keys.of_before).await,
-            (false, WhichKey::Before) => shut_out(pool, target, &keys.all_before, keys.present).await,
+        let result = match (authorize, which) {
+            (true, SshKeySlot::Current) => authorize_key(pool, target, keys.current, &keys.all_previous).await,
+            (true, SshKeySlot::Previous) => authorize_key(pool, target, keys.previous, current).await,
+            (false, SshKeySlot::Current) => revoke_keys(pool, target, current, keys.previous).await,
+            (false, SshKeySlot::Previous) => revoke_keys(pool, target, &keys.all_previous, keys.current).await,
         };
-        match done {
-            Err(error) if error.transient() && tried < TRIES => {
-                tokio::time::sleep(pause_after(tried)).await;
-                tried += 1;
+        match result {
+            Err(error) if error.is_transient() && attempt < MIN_ATTEMPTS => {
+                tokio::time::sleep(retry_delay(attempt)).await;
+                attempt += 1;
             }
-            done => return done,
+            result => return result,
         }
     }
 }
 
 /// Sees that `key` alone opens the login; puts it there if it does not yet.
-async fn let_in(pool: &HostPool, target: &Target, key: &ConsoleKey, like: &[ConsoleKey]) -> Result<(), RemoteError> {
-    match pool.opens(target, key).await {
+async fn authorize_key(
+    pool: &HostPool,
+    target: &Target,
+    key: &ConsoleKey,
+    existing_keys: &[ConsoleKey],
+) -> Result<(), RemoteError> {
+    match pool.test_key_login(target, key).await {
         Err(RemoteError::AuthRefused { .. }) => {
-            pool.let_in(target, key, like).await?;
-            pool.opens(target, key).await
+            pool.authorize_key(target, key, existing_keys).await?;
+            pool.test_key_login(target, key).await
         }
-        seen => seen,
+        result => result,
     }
 }
 
 /// Takes `keys` out after `stays` was seen to open the login, and sees that they open it no more and that `stays` does yet: others write
 /// that file, too.
-async fn shut_out(
+async fn revoke_keys(
     pool: &HostPool,
     target: &Target,
     keys: &[ConsoleKey],
-    stays: &ConsoleKey,
+    kept_key: &ConsoleKey,
 ) -> Result<(), RemoteError> {
-    pool.opens(target, stays).await?;
+    pool.test_key_login(target, kept_key).await?;
     // Where the login runs no commands, somebody else may have done it.
-    let taken = pool.shut_out(target, keys).await;
-    if let Err(error) = pool.opens(target, stays).await {
+    let removal = pool.revoke_keys(target, keys).await;
+    if let Err(error) = pool.test_key_login(target, kept_key).await {
         // The connection that is open asks for no key any more: it may be the last way in.
-        return Err(match pool.let_in(target, stays, keys).await {
-            Ok(KeyPlaced::Added) => RemoteError::Invalid { what: LOST.into() },
+        return Err(match pool.authorize_key(target, kept_key, keys).await {
+            Ok(KeyInstallResult::Added) => RemoteError::Invalid { message: KEY_LOST_MESSAGE.into() },
             _ => error,
         });
     }
     for key in keys {
-        match pool.opens(target, key).await {
+        match pool.test_key_login(target, key).await {
             Err(RemoteError::AuthRefused { .. }) => {}
             Err(error) => return Err(error),
             Ok(()) => {
-                let what = "the key to be removed is still authorized by a file other than ~/.ssh/authorized_keys: remove \
+                let message = "the key to be removed is still authorized by a file other than ~/.ssh/authorized_keys: remove \
                  it from that file";
-                return Err(taken.err().unwrap_or_else(|| RemoteError::Invalid { what: what.into() }));
+                return Err(removal.err().unwrap_or_else(|| RemoteError::Invalid { message: message.into() }));
             }
         }
     }

@@ -1,0 +1,71 @@
+//! Whether the audit trail is whole, and the head to keep elsewhere. Invariant: the answer is the console's sentence; this page adds
+//! no judgement of its own.
+
+use super::filter::AuditUrlQuery;
+use crate::{
+    components::{
+        badge::{Tone, badge},
+        button::{Button, ButtonVariant, link_button},
+        copy::CopyBox,
+        field::Field,
+        problem::ProblemBox,
+        task::Task,
+    },
+    data::Boxed,
+    rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::audit::AuditVerdict;
+
+/// The panel; `head` is the newest row's, and empty for those who may not see it.
+pub(super) fn panel(head: &str) -> AnyView {
+    let (anchor, verdict) = (RwSignal::new(String::new()), RwSignal::new(None::<AuditVerdict>));
+    let task = Task::new();
+    let verify = move || {
+        task.run(move || async move {
+            verdict.set(None);
+            let result = rpc::audit::verify_audit(anchor.get_untracked()).await?;
+            let _ = verdict.try_set(Some(result));
+            Ok(())
+        });
+    };
+    let verdict_view = move || verdict.get().map(|result| verdict_message(&result));
+    let head_box = (!head.is_empty()).then(|| {
+        view! {
+            <p>"Store the current head outside the console. Use it later to verify that no earlier event was \
+             changed or removed:"</p>
+            <CopyBox text=head.to_owned() label="Audit log head"/>
+        }
+        .into_any()
+    });
+    view! {
+        <section class="panel" aria-label="Audit log integrity">
+            <h2>"Audit log integrity"</h2>
+            <p class="muted">"Each event includes the hash of the previous event. Events are kept permanently."</p>
+            {head_box}
+            <form
+                class="form audit-verify"
+                on:submit=move |event| {
+                    event.prevent_default();
+                    verify();
+                }
+            >
+                <Field label="Saved head (optional)" name="anchor" value=anchor mono=true error=task.field_error("anchor") placeholder="v1:…"/>
+                <div class="form-actions"><Button label="Verify" submit=true busy=task.busy/></div>
+            </form>
+            <ProblemBox problem=task.general_error()/>
+            <div role="status" class="audit-verdict">{move || verdict_view()}</div>
+        </section>
+    }
+    .boxed()
+}
+
+/// The console's sentence, and a way to the rows that it is about.
+fn verdict_message(verdict: &AuditVerdict) -> AnyView {
+    let tone = if verdict.is_intact() { Tone::Ok } else { Tone::Bad };
+    let events_link = verdict.first.map(|first| {
+        let params = AuditUrlQuery { before: Some(first.saturating_add(1)), ..AuditUrlQuery::default() };
+        link_button(ButtonVariant::Bare, params.page_url(), "Show affected events")
+    });
+    view! { {badge(tone, format!("{}.", verdict.text))}{events_link} }.into_any()
+}

@@ -1,0 +1,228 @@
+//! The backups of one cluster: how they stand, the button that takes a snapshot, schedules, snapshots and drills. Invariant: a snapshot
+//! that is being taken is in sight with its progress, whoever began it, and can be cancelled.
+
+use super::{
+    drills,
+    list::SnapshotList,
+    schedules, status_list,
+    upload::{UploadTarget, upload_dialog, vault_options},
+    vaults,
+};
+use crate::{
+    clock::Clock,
+    components::{
+        button::{Button, ButtonVariant},
+        dialog::Dialog,
+        field::Select,
+        icon::Icon,
+        keyed::keyed,
+        problem::ProblemBox,
+        task::Task,
+        toast::Toasts,
+    },
+    data::{Boxed, memo},
+    format,
+    live::Live,
+    rpc,
+    rpc::snapshots::BackupPage,
+    session::Session,
+};
+use leptos::{prelude::*, task::spawn_local};
+use quorate_domain::{
+    Action, ClusterId, SnapshotId, VaultId,
+    live::LiveMessage,
+    snapshots::{Drill, Schedule, Snapshot, SnapshotState, Vault},
+};
+
+/// Everything below the cluster's head.
+pub(crate) fn cluster_backups_view(cluster: &ClusterId, page: BackupPage, drill_list: Vec<Drill>) -> AnyView {
+    let live = Live::get();
+    live.backups().seed(vec![(cluster.clone(), page.health)]);
+    let (vaults, schedules) = (RwSignal::new(page.vaults), RwSignal::new(page.schedules));
+    let drill_list = RwSignal::new(drill_list);
+    let list = SnapshotList::new(page.snapshots, Some(cluster));
+    vaults::reload_on_snapshot_change(vaults);
+    reload_on_snapshot_change(cluster.clone(), drill_list, schedules);
+    let reload_health = Callback::new(move |()| live.backups().refresh());
+    let uploading = RwSignal::new(false);
+    let upload = Session::get().can_in(Some(cluster), Action::ManageSnapshots).then(|| {
+        let on_press = Callback::new(move |()| uploading.set(true));
+        view! { <Button label="Upload…" on_press=on_press/> }.into_any()
+    });
+    view! {
+        {status_panel(cluster, list, vaults)}
+        {schedules::panel(cluster, schedules, vaults, reload_health)}
+        <section class="panel" aria-label="Snapshots">
+            <div class="panel-head"><h2>"Snapshots"</h2><div class="page-actions">{upload}</div></div>
+            {list.view(vaults, false)}
+        </section>
+        {upload_dialog(uploading, UploadTarget::Fixed(cluster.clone()), vaults, Callback::new(move |snapshot| list.upsert(snapshot)))}
+        {drills::panel(drill_list)}
+    }
+    .boxed()
+}
+
+/// Reads drills, and when schedules ran and run next, again when a snapshot of the cluster changed.
+fn reload_on_snapshot_change(cluster: ClusterId, drill_list: RwSignal<Vec<Drill>>, schedules: RwSignal<Vec<Schedule>>) {
+    let cluster_id = cluster.clone();
+    let reload = move || {
+        let cluster = cluster.clone();
+        spawn_local(async move {
+            if let Ok(loaded) = rpc::opened_snapshots::drills(Some(cluster.clone())).await {
+                let _ = drill_list.try_set(loaded);
+            }
+            // What somebody saves or drops here meanwhile is newer than the answer.
+            let before = schedules.try_get_untracked();
+            if before.is_some()
+                && let Ok(page) = rpc::snapshots::backups(cluster).await
+                && schedules.try_get_untracked() == before
+            {
+                let _ = schedules.try_set(page.schedules);
+            }
+        });
+    };
+    Live::get().keep_current(reload.clone(), move |message| {
+        if let LiveMessage::Snapshot { snapshot } = message
+            && snapshot.state != SnapshotState::Taking
+            && snapshot.cluster.as_ref() == Some(&cluster_id)
+        {
+            reload();
+        }
+    });
+}
+
+/// How they stand, what is on its way, and the button.
+fn status_panel(cluster: &ClusterId, list: SnapshotList, vaults: RwSignal<Vec<Vault>>) -> AnyView {
+    let (live, clock) = (Live::get(), Clock::get());
+    let id = StoredValue::new(cluster.clone());
+    let health = memo(move || id.with_value(|id| live.backups().get(id)));
+    let messages = memo(move || health.with(|h| h.as_ref().map(|h| super::status::status_messages(h, clock.now()))));
+    let in_progress = memo(move || {
+        let is_in_progress = |snapshot: &&Snapshot| snapshot.state == SnapshotState::Taking;
+        list.snapshots.with(|snapshots| snapshots.iter().filter(is_in_progress).cloned().collect::<Vec<_>>())
+    });
+    let cancel_task = Task::new();
+    let can_take = Session::get().can_in(Some(cluster), Action::TakeSnapshots);
+    view! {
+        <section class="panel" aria-label="Backups">
+            <div class="panel-head">
+                <h2>"Backups"</h2>
+                <div class="page-actions">{can_take.then(|| take_snapshot_button(id, list, vaults))}</div>
+            </div>
+            {move || messages.with(|messages| messages.as_ref().map(|messages| status_list(messages)))}
+            <ProblemBox problem=cancel_task.problem/>
+            {keyed(
+                move || in_progress.get(),
+                |snapshot: &Snapshot| snapshot.id.to_string(),
+                move |snapshot| progress(snapshot, in_progress, can_take.then_some(cancel_task)),
+            )}
+        </section>
+    }
+    .boxed()
+}
+
+/// How far a snapshot is: its bytes of all bytes.
+fn progress_text(snapshot: &Snapshot) -> String {
+    let (received, total) = (snapshot.bytes.0, snapshot.expected.0);
+    let source = if snapshot.member.is_empty() { String::new() } else { format!(" from {}", snapshot.member) };
+    if total == 0 {
+        return format!("{} received{source}", format::bytes(received));
+    }
+    format!("{} of {}{source}", format::bytes(received), format::bytes(total))
+}
+
+fn progress(snapshot: &Snapshot, in_progress: Memo<Vec<Snapshot>>, cancel_task: Option<Task>) -> AnyView {
+    let id = snapshot.id.clone();
+    let current = memo(move || {
+        in_progress.with(|snapshots| {
+            snapshots.iter().find(|s| s.id == id).map(|s| (progress_text(s), s.bytes.0, s.expected.0.max(1)))
+        })
+    });
+    let bar = move || {
+        current.get().map(|(text, value, max)| {
+            view! {
+                <span role="status">{text}</span>
+                <progress aria-label="Snapshot" value=value.min(max).to_string() max=max.to_string()></progress>
+            }
+        })
+    };
+    let id = snapshot.id.clone();
+    let cancel = cancel_task.map(|task| {
+        let on_press = Callback::new(move |()| cancel(task, id.clone()));
+        view! { <Button label="Cancel" busy=task.busy on_press=on_press/> }.into_any()
+    });
+    view! {
+        <div class="backup-taking">
+            <code class="backup-name">{snapshot.name.clone()}</code>
+            {move || bar()}
+            {cancel}
+        </div>
+    }
+    .boxed()
+}
+
+fn cancel(task: Task, id: SnapshotId) {
+    task.run(move || {
+        let id = id.clone();
+        async move { rpc::snapshots::cancel_snapshot(id).await }
+    });
+}
+
+/// The button that takes a snapshot; it asks for the vault where there is more than one.
+fn take_snapshot_button(cluster: StoredValue<ClusterId>, list: SnapshotList, vaults: RwSignal<Vec<Vault>>) -> AnyView {
+    let (dialog_open, task, toasts) = (RwSignal::new(false), Task::new(), Toasts::get());
+    let vault = RwSignal::new(String::new());
+    let start = Callback::new(move |()| {
+        task.run(move || async move {
+            let vault = vault.with_untracked(|vault| vault.parse::<VaultId>().ok());
+            let snapshot = rpc::snapshots::take_snapshot(cluster.get_value(), vault).await?;
+            toasts.show("Snapshot started");
+            list.upsert(snapshot);
+            let _ = dialog_open.try_set(false);
+            Ok(())
+        });
+    });
+    let has_several_vaults = memo(move || vaults.with(|vaults| vaults.len() > 1));
+    let on_press = Callback::new(move |()| {
+        if has_several_vaults.get_untracked() {
+            vault.set(vaults.with_untracked(|vaults| vaults.first().map(|v| v.id.to_string()).unwrap_or_default()));
+            dialog_open.set(true);
+        } else {
+            start.try_run(());
+        }
+    });
+    let label =
+        Signal::derive(move || if has_several_vaults.get() { "Take snapshot…" } else { "Take snapshot" }.to_owned());
+    let page_error = Signal::derive(move || task.problem.get().filter(|_| !dialog_open.get()));
+    view! {
+        <ProblemBox problem=page_error/>
+        <Button label=label variant=ButtonVariant::Primary busy=task.busy on_press=on_press/>
+        <Dialog open=dialog_open title="Take a snapshot">
+            <p class="muted">{Icon::Info.view()}" The snapshot is taken from an up-to-date follower, or otherwise from the leader. It contains all \
+             secrets of the cluster."</p>
+            <Select label="Backup storage" name="take_vault" value=vault options=vaults.with_untracked(|vaults| vault_options(vaults))/>
+            <ProblemBox problem=task.problem/>
+            <div class="form-actions">
+                <Button label="Take snapshot" variant=ButtonVariant::Primary busy=task.busy on_press=start/>
+                <Button label="Cancel" on_press=Callback::new(move |()| dialog_open.set(false))/>
+            </div>
+        </Dialog>
+    }
+    .boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+    use quorate_domain::json_u64::JsonU64;
+
+    #[test]
+    fn progress_text_shows_bytes_and_source_member() {
+        let mut snapshot = sample::snapshot();
+        (snapshot.bytes, snapshot.expected) = (JsonU64(1 << 20), JsonU64(3 << 20));
+        assert_eq!(progress_text(&snapshot), "1 MiB of 3 MiB from lab2");
+        (snapshot.expected, snapshot.member) = (JsonU64(0), String::new());
+        assert_eq!(progress_text(&snapshot), "1 MiB received");
+    }
+}

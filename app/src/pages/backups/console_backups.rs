@@ -1,0 +1,286 @@
+//! Copies of the console's own database: when they are made, how they stand, which there are. Invariant: what a person must keep
+//! elsewhere (the master key, an age identity) is said where copies are set up; what is overdue is reckoned by this tab's clock, so that
+//! it turns red without a reload.
+
+mod presentation;
+
+use super::{
+    cron,
+    schedule_form::{browser_time_zone, cron_field, next_runs},
+    status_list,
+};
+use crate::{
+    clock::Clock,
+    components::{
+        button::{Button, ButtonVariant, link_button},
+        copy::CopyBox,
+        empty::empty_state,
+        field::{CheckBox, Field, Select},
+        load::load,
+        problem::ProblemBox,
+        table::{Column, DataTable},
+        task::Task,
+        time,
+        toast::Toasts,
+    },
+    data::{Boxed, PageData, memo},
+    error::AppError,
+    live::Live,
+    pages::{page_head, settings},
+    routes,
+    rpc::{self, console::ConsoleBackupsPage},
+    session::Session,
+};
+use leptos::{ev, prelude::*, task::spawn_local};
+use presentation::{row, status_messages, storage_warning};
+use quorate_domain::{
+    Action, Problem,
+    console_backup::{ConsoleBackups, NewConsoleSchedule},
+    live::LiveMessage,
+    snapshots::{SnapshotState, Vault},
+};
+
+const COLUMNS: [Column; 6] = [
+    Column::text("Created"),
+    Column::text("State"),
+    Column::text("Location"),
+    Column::text("Name"),
+    Column::number("Size"),
+    Column::text("Created by"),
+];
+/// How many copies are kept unless somebody says otherwise.
+const DEFAULT_KEEP: &str = "14";
+
+/// What is known, kept right for as long as the page is there.
+#[derive(Clone, Copy)]
+struct LiveConsoleBackups(RwSignal<ConsoleBackups>);
+
+impl LiveConsoleBackups {
+    fn new(backups: ConsoleBackups) -> Self {
+        let state = Self(RwSignal::new(backups));
+        let apply = move |message| {
+            if matches!(message, LiveMessage::ConsoleBackups) {
+                state.reload();
+            }
+        };
+        Live::get().keep_current(move || state.reload(), apply);
+        state
+    }
+
+    fn reload(self) {
+        spawn_local(async move {
+            if let Ok(page) = rpc::console::console_backups().await {
+                let _ = self.0.try_set(page.backups);
+            }
+        });
+    }
+
+    fn status_view(self) -> AnyView {
+        let clock = Clock::get();
+        let lines = memo(move || self.0.with(|backups| status_messages(&backups.health, clock.now())));
+        view! { {move || status_list(&lines.get())} }.into_any()
+    }
+}
+
+/// The panel of the page about all backups.
+pub(super) fn panel(page: ConsoleBackupsPage) -> AnyView {
+    let state = LiveConsoleBackups::new(page.backups);
+    view! {
+        <section class="panel" aria-label="Console backups">
+            <div class="panel-head">
+                <h2>"Console backups"</h2>
+                <div class="page-actions">{link_button(ButtonVariant::Plain, routes::CONSOLE_BACKUPS, "View console backups")}</div>
+            </div>
+            {state.status_view()}
+        </section>
+    }
+    .boxed()
+}
+
+/// The page below the settings.
+#[component]
+pub(crate) fn ConsoleBackupsPage() -> AnyView {
+    let data = PageData::new(rpc::console::console_backups);
+    view! {
+        {page_head("Settings", ().into_any())}
+        {settings::tabs()}
+        {load(data, content)}
+    }
+    .boxed()
+}
+
+fn content(page: ConsoleBackupsPage) -> AnyView {
+    let can_manage = Session::get().can(Action::ManageSnapshots);
+    let vaults = StoredValue::new(page.vaults);
+    let state = LiveConsoleBackups::new(page.backups);
+    let form = can_manage.then(|| ConsoleScheduleForm::new(vaults, state).view());
+    let backup_button = can_manage.then(|| back_up_now_button(state));
+    view! {
+        <section class="panel" aria-label="Console backups">
+            <div class="panel-head"><h2>"Console backups"</h2><div class="page-actions">{backup_button}</div></div>
+            {state.status_view()}
+            {restored_note(state)}
+            <p class="muted">
+                "A console backup contains clusters, hosts, users, operations and encrypted secrets. It does \
+                 not contain "<code>"master.key"</code>
+                ", which decrypts the secrets. Store the master key separately: a backup cannot be restored \
+                 without it."
+            </p>
+            {table(state, vaults)}
+        </section>
+        {form}
+        <section class="panel" aria-label="Restore the console">
+            <h2>"Restore the console"</h2>
+            <p>"If the console machine is lost, run this command on a new machine with the backup and the master key:"</p>
+            <CopyBox text="quorate restore --data-dir /var/lib/quorate --from COPY.db --master-key master.key" label="Command"/>
+            <p class="muted">"Operations that were in progress are paused after the restore. To create a backup from the \
+             command line while the console is running:"</p>
+            <CopyBox text="quorate backup --data-dir /var/lib/quorate --to COPY.db" label="Command"/>
+        </section>
+    }
+    .boxed()
+}
+
+fn restored_note(state: LiveConsoleBackups) -> AnyView {
+    let note = move || {
+        state.0.with(|backups| {
+            backups.restored.as_ref().map(|restored| {
+                view! { <p>"This console was restored "{time::ago(restored.at)}" from a backup created "{time::ago(restored.backup_of)}"."</p> }
+                    .boxed()
+            })
+        })
+    };
+    view! { {move || note()} }.into_any()
+}
+
+fn back_up_now_button(state: LiveConsoleBackups) -> AnyView {
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let on_press = Callback::new(move |()| {
+        task.run(move || async move {
+            let backup = rpc::console::back_up_console(None).await?;
+            state.reload();
+            if backup.state == SnapshotState::Good {
+                toasts.show("Console backup created");
+            }
+            Ok(())
+        });
+    });
+    view! {
+        <Button label="Back up now" busy=task.busy on_press=on_press/>
+        <ProblemBox problem=task.problem/>
+    }
+    .into_any()
+}
+
+fn table(state: LiveConsoleBackups, vaults: StoredValue<Vec<Vault>>) -> AnyView {
+    let rows = memo(move || {
+        state.0.with(|backups| {
+            vaults.with_value(|vaults| backups.backups.iter().map(|c| row(c, vaults)).collect::<Vec<_>>())
+        })
+    });
+    let is_empty = memo(move || rows.with(Vec::is_empty));
+    let content = move || {
+        if is_empty.get() {
+            empty_state("No console backups yet", "Create a backup now and enable scheduled backups.", ().into_any())
+        } else {
+            view! { <DataTable caption="Console backups" columns=&COLUMNS rows=rows/> }.into_any()
+        }
+    };
+    view! { {move || content()} }.into_any()
+}
+
+/// The schedule's form.
+#[derive(Clone, Copy)]
+struct ConsoleScheduleForm {
+    vaults: StoredValue<Vec<Vault>>,
+    state: LiveConsoleBackups,
+    vault: RwSignal<String>,
+    cron: RwSignal<String>,
+    time_zone: RwSignal<String>,
+    keep: RwSignal<String>,
+    enabled: RwSignal<bool>,
+    task: Task,
+    toasts: Toasts,
+}
+
+impl ConsoleScheduleForm {
+    fn new(vaults: StoredValue<Vec<Vault>>, state: LiveConsoleBackups) -> Self {
+        let text = RwSignal::new;
+        let spec =
+            state.0.with_untracked(|backups| backups.schedule.as_ref().map(|schedule| schedule.settings.clone()));
+        let default_vault =
+            vaults.with_value(|vaults| vaults.first().map(|vault| vault.id.to_string()).unwrap_or_default());
+        let form = Self {
+            vaults,
+            state,
+            vault: text(spec.as_ref().map_or(default_vault, |spec| spec.vault.to_string())),
+            cron: text(spec.as_ref().map_or("0 2 * * *".to_owned(), |spec| spec.cron.clone())),
+            time_zone: text(spec.as_ref().map_or("UTC".to_owned(), |spec| spec.time_zone.clone())),
+            keep: text(spec.as_ref().map_or(DEFAULT_KEEP.to_owned(), |spec| spec.keep.to_string())),
+            enabled: RwSignal::new(spec.as_ref().is_some_and(|spec| spec.enabled)),
+            task: Task::new(),
+            toasts: Toasts::get(),
+        };
+        // Only the browser knows its own; the server's HTML comes before.
+        Effect::new(move |_| {
+            if spec.is_none() {
+                form.time_zone.set(browser_time_zone());
+            }
+        });
+        form
+    }
+
+    fn to_request(self) -> Result<NewConsoleSchedule, Problem> {
+        let text = |signal: RwSignal<String>| signal.read_untracked().trim().to_owned();
+        let Ok(vault) = text(self.vault).parse() else {
+            return Err(Problem::field("vault", "Select the backup storage"));
+        };
+        let Ok(keep) = text(self.keep).parse() else { return Err(Problem::field("keep", "Enter a whole number")) };
+        Ok(NewConsoleSchedule {
+            vault,
+            cron: text(self.cron),
+            time_zone: text(self.time_zone),
+            keep,
+            enabled: self.enabled.get_untracked(),
+        })
+    }
+
+    fn view(self) -> AnyView {
+        let submit = move |event: ev::SubmitEvent| {
+            event.prevent_default();
+            self.task.run(move || async move {
+                let spec = self.to_request().map_err(AppError)?;
+                rpc::console::set_console_schedule(spec).await?;
+                self.toasts.show("The schedule was saved");
+                self.state.reload();
+                Ok(())
+            });
+        };
+        let options: Vec<(String, String)> = self
+            .vaults
+            .with_value(|vaults| vaults.iter().map(|vault| (vault.id.to_string(), vault.name.clone())).collect());
+        let vault_warning = memo(move || {
+            let id = self.vault.get();
+            self.vaults.with_value(|vaults| {
+                vaults.iter().find(|v| v.id.as_str() == id).map(storage_warning).unwrap_or_default()
+            })
+        });
+        view! {
+            <section class="panel panel-narrow" aria-label="Schedule">
+                <h2>"Schedule"</h2>
+                <form class="form" on:submit=submit>
+                    <CheckBox label="Back up the console automatically" name="copies_enabled" value=self.enabled/>
+                    {cron_field("Frequency", "copies", &cron::SNAPSHOT_PRESETS, self.cron, self.task.field_error("cron"))}
+                    <Field label="Time zone" name="copies_time_zone" value=self.time_zone hint="IANA name, such as Europe/Berlin or UTC" error=self.task.field_error("time_zone")/>
+                    {next_runs(self.cron, self.time_zone)}
+                    <Select label="Backup storage" name="copies_vault" value=self.vault options=options error=self.task.field_error("vault")/>
+                    <p class="field-hint" role="status">{move || vault_warning.get()}</p>
+                    <Field label="Backups to keep" name="copies_keep" kind="number" value=self.keep error=self.task.field_error("keep") hint="Older console backups in this storage are deleted. Snapshots are not affected."/>
+                    <ProblemBox problem=self.task.general_error()/>
+                    <div class="form-actions"><Button label="Save" variant=ButtonVariant::Primary submit=true busy=self.task.busy/></div>
+                </form>
+            </section>
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,169 @@
+//! How copies of the console's database are told. Invariant: pure; the domain says what is overdue, here is only how it is said, and what a
+//! vault means for a console whose machine is lost.
+
+use crate::{
+    components::{
+        badge::Tone,
+        table::{Cell, Row},
+    },
+    format,
+    pages::backups::vaults::location_text,
+};
+use quorate_domain::{
+    Timestamp,
+    console_backup::{ConsoleBackup, ConsoleBackupHealth},
+    snapshots::{SnapshotState, Vault, VaultLocation},
+};
+
+/// How copies stand, worst first.
+pub(super) fn status_messages(health: &ConsoleBackupHealth, now: Timestamp) -> Vec<(Tone, String)> {
+    let mut messages = Vec::new();
+    let last = match health.last_good {
+        Some(at) => format!("last good backup {}", format::ago(now.since(at))),
+        None => "no good backup exists".to_owned(),
+    };
+    let overdue = health.overdue_since(now);
+    if let Some(due) = overdue {
+        let due = format::ago(now.since(due));
+        messages.push((Tone::Bad, format!("Console backup overdue: due {due}, {last}")));
+    }
+    if !health.problem.is_empty() {
+        messages.push((Tone::Bad, format!("The latest console backup failed: {}", health.problem)));
+    }
+    match (health.last_good, overdue) {
+        (Some(at), None) => {
+            messages.push((Tone::Ok, format!("Last console backup {}", format::ago(now.since(at)))));
+        }
+        (None, None) => messages.push((Tone::Risk, "The console has never been backed up".to_owned())),
+        (_, Some(_)) => {}
+    }
+    if !health.scheduled {
+        messages.push((
+            Tone::Risk,
+            "Console backups are not scheduled: if the console machine is lost, the console's data is lost".to_owned(),
+        ));
+    }
+    messages
+}
+
+/// A copy in the table.
+pub(super) fn row(backup: &ConsoleBackup, vaults: &[Vault]) -> Row {
+    let state = match backup.state {
+        SnapshotState::Taking => Cell::Badge { tone: Tone::Busy, text: "in progress".into() },
+        SnapshotState::Good => Cell::Badge { tone: Tone::Ok, text: "good".into() },
+        SnapshotState::Failed => Cell::Badge { tone: Tone::Bad, text: format!("failed: {}", backup.problem) },
+    };
+    let vault = backup.vault.as_ref().and_then(|id| vaults.iter().find(|vault| vault.id == *id));
+    let location = match (vault, &backup.vault) {
+        (Some(vault), _) => Cell::Text(format!("storage {}", vault.name)),
+        (None, Some(_)) => Cell::Empty,
+        (None, None) => Cell::Muted("command line".into()),
+    };
+    let size = if backup.state == SnapshotState::Good {
+        Cell::Number { value: backup.bytes.0, text: format::bytes(backup.bytes.0) }
+    } else {
+        Cell::Empty
+    };
+    Row {
+        key: backup.id.to_string(),
+        cells: vec![
+            Cell::Ago(backup.at),
+            state,
+            location,
+            Cell::Mono(backup.name.clone()),
+            size,
+            Cell::Text(backup.actor.clone()),
+        ],
+    }
+}
+
+/// What the choice of a vault means for a console whose machine is lost; empty if all is well.
+pub(super) fn storage_warning(vault: &Vault) -> String {
+    if let VaultLocation::Local { .. } = vault.location {
+        return format!(
+            "{} is a directory on the console machine. If the machine is lost, these backups are lost too. Use remote \
+             storage, or copy the directory to another machine.",
+            location_text(&vault.location)
+        );
+    }
+    match &vault.recipient {
+        Some(_) => {
+            "This storage is encrypted. Keep its age identity in a separate place: the console's copy is inside \
+         the encrypted backup."
+                .into()
+        }
+        None => String::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+    use quorate_domain::{ConsoleBackupId, json_u64::JsonU64};
+
+    const HOUR: i64 = 3_600_000;
+    const NOW: Timestamp = Timestamp(100 * HOUR);
+
+    #[test]
+    fn reports_overdue_failed_and_missing_console_backups() {
+        let mut health = ConsoleBackupHealth {
+            last_good: Some(Timestamp(70 * HOUR)),
+            due: vec![Timestamp(94 * HOUR)],
+            problem: "the bucket is full".into(),
+            scheduled: true,
+        };
+        let messages = status_messages(&health, NOW);
+        assert_eq!(messages[0].1, "Console backup overdue: due 6 h ago, last good backup 1 d ago");
+        assert_eq!(messages[1].1, "The latest console backup failed: the bucket is full");
+        assert!(messages.iter().all(|(tone, _)| *tone == Tone::Bad), "{messages:?}");
+        (health.last_good, health.problem) = (Some(Timestamp(95 * HOUR)), String::new());
+        assert_eq!(status_messages(&health, NOW), [(Tone::Ok, "Last console backup 5 h ago".to_owned())]);
+        let never = status_messages(&ConsoleBackupHealth::default(), NOW);
+        assert_eq!(never.len(), 2);
+        assert!(never.iter().all(|(tone, _)| *tone == Tone::Risk), "{never:?}");
+    }
+
+    #[test]
+    fn warns_about_local_or_encrypted_storage() {
+        let mut vault = sample::vault();
+        vault.location = VaultLocation::Local { directory: "/srv/vault".into() };
+        assert!(storage_warning(&vault).starts_with("/srv/vault is a directory on the console machine"));
+        vault.location = VaultLocation::S3 {
+            endpoint: String::new(),
+            region: String::new(),
+            bucket: "b".into(),
+            prefix: String::new(),
+            access_key_id: "k".into(),
+            credentials: Default::default(),
+            ca_certificate: String::new(),
+            checksums: false,
+        };
+        vault.recipient = None;
+        assert_eq!(storage_warning(&vault), "");
+        vault.recipient = Some("age1x".into());
+        assert!(storage_warning(&vault).contains("age identity"));
+    }
+
+    #[test]
+    fn row_shows_the_location_and_failure_reason() {
+        let mut backup = ConsoleBackup {
+            id: ConsoleBackupId::from_random([1; 10]),
+            vault: Some(sample::vault().id),
+            name: "console-x.db".into(),
+            state: SnapshotState::Good,
+            at: NOW,
+            actor: "console".into(),
+            bytes: JsonU64(2048),
+            sha256: "00".into(),
+            encrypted: false,
+            problem: String::new(),
+        };
+        let cell_texts = |backup: &ConsoleBackup| {
+            row(backup, &[sample::vault()]).cells.iter().map(Cell::search_text).collect::<Vec<_>>()
+        };
+        assert_eq!(cell_texts(&backup)[1..5], ["good", "storage local", "console-x.db", "2 KiB"]);
+        (backup.state, backup.problem, backup.vault) = (SnapshotState::Failed, "full".into(), None);
+        assert_eq!(cell_texts(&backup)[1..5], ["failed: full", "command line", "console-x.db", ""]);
+    }
+}

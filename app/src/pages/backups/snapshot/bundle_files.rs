@@ -1,0 +1,109 @@
+//! What lies beside a snapshot in its vault: the manifest, and the members' configurations. Invariant: it is read when somebody asks for
+//! it, and then the audit trail has a row: configurations may hold secrets; they are shown as text and nothing else.
+
+use crate::{
+    components::{button::Button, problem::ProblemBox, task::Task},
+    data::Boxed,
+    rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    SnapshotId,
+    snapshots::{MemberFiles, SnapshotBundle},
+};
+
+/// The panel.
+pub(super) fn panel(id: SnapshotId) -> AnyView {
+    let (task, bundle) = (Task::new(), RwSignal::new(None::<SnapshotBundle>));
+    let show = Callback::new(move |()| {
+        let id = id.clone();
+        task.run(move || {
+            let id = id.clone();
+            async move {
+                let loaded = rpc::snapshots::snapshot_bundle(id).await?;
+                let _ = bundle.try_set(Some(loaded));
+                Ok(())
+            }
+        });
+    });
+    let content = move || match bundle.get() {
+        Some(bundle) => bundle_view(bundle),
+        None => view! { <Button label="Show files" busy=task.busy on_press=show/> }.into_any(),
+    };
+    view! {
+        <section class="panel" aria-label="Manifest and configuration files">
+            <h2>"Manifest and configuration files"</h2>
+            <p class="muted">"The manifest, and each member’s etcd.conf and unit file at the time of the snapshot. These files \
+             may contain secrets, so viewing them is recorded in the audit log."</p>
+            <ProblemBox problem=task.problem/>
+            {move || content()}
+        </section>
+    }
+    .boxed()
+}
+
+/// What the manifest says, in a sentence.
+fn manifest_summary(bundle: &SnapshotBundle) -> String {
+    match &bundle.manifest {
+        None => "The manifest is missing. Without this console, the snapshot file cannot be identified.".to_owned(),
+        Some(manifest) => {
+            let snapshot = &manifest.snapshot;
+            let files = match &manifest.configurations {
+                Some(name) => format!("member configuration files are in {name}"),
+                None => "no member configuration files".to_owned(),
+            };
+            format!(
+                "Snapshot according to the manifest: {} bytes, SHA-256 {}; {files}.",
+                snapshot.bytes, snapshot.sha256
+            )
+        }
+    }
+}
+
+fn bundle_view(bundle: SnapshotBundle) -> AnyView {
+    let summary = manifest_summary(&bundle);
+    let problem = (!bundle.problem.is_empty()).then(|| view! { <p class="field-error">{bundle.problem.clone()}</p> });
+    let members = bundle.members.into_iter().map(member_files).collect_view();
+    view! {
+        <p class="snapshot-manifest">{summary}</p>
+        {problem}
+        {members}
+    }
+    .into_any()
+}
+
+fn member_files(member: MemberFiles) -> AnyView {
+    let files = member.files.into_iter().map(|(path, text)| {
+        let label = format!("{path} of {}", member.member);
+        view! {
+            <details class="snapshot-file">
+                <summary><code>{path}</code></summary>
+                <pre class="value" tabindex="0" aria-label=label>{text}</pre>
+            </details>
+        }
+        .boxed()
+    });
+    let files = files.collect_view();
+    view! {
+        <h3>{member.member.clone()}</h3>
+        {files}
+        {(!member.problem.is_empty()).then(|| view! { <p class="muted">{member.problem.clone()}</p> })}
+    }
+    .into_any()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+    use quorate_domain::snapshots::Manifest;
+
+    #[test]
+    fn summarizes_the_manifest() {
+        let no_manifest = SnapshotBundle { manifest: None, members: Vec::new(), problem: String::new() };
+        assert!(manifest_summary(&no_manifest).starts_with("The manifest is missing"));
+        let manifest = Manifest { snapshot: sample::snapshot(), configurations: Some("x.configurations.json".into()) };
+        let summary = manifest_summary(&SnapshotBundle { manifest: Some(manifest), ..no_manifest });
+        assert!(summary.contains("8224 bytes") && summary.ends_with("in x.configurations.json."), "{summary}");
+    }
+}

@@ -1,0 +1,80 @@
+//! The two-person rule of a cluster: that requests wait, whether it is on, and the dialog that switches it. Invariant: what it covers,
+//! and what it does not, is said where it is switched on.
+
+use crate::{
+    components::{
+        dialog::Dialog,
+        field::Field,
+        form::{dialog_buttons, form},
+        icon::Icon,
+        task::Task,
+        toast::Toasts,
+    },
+    data::{Boxed, memo},
+    format,
+    live::ClusterSignal,
+    navigate::Navigator,
+    routes, rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::ClusterId;
+
+/// `2 requests are awaiting approval`, as a link to them.
+pub(super) fn note(view: ClusterSignal) -> AnyView {
+    let href = view.with_untracked(|v| routes::cluster_operations(&v.id));
+    let pending = memo(move || view.with(|v| v.notes.requests));
+    let message = |n: u32| match n {
+        1 => "1 request is awaiting approval".to_owned(),
+        n => format!("{} are awaiting approval", format::plural(n as usize, "request")),
+    };
+    let note = move || {
+        let n = Some(pending.get()).filter(|n| *n > 0)?;
+        Some(view! { <a class="note tone-info" href=href.clone()>{Icon::Info.view()}<span>{message(n)}</span></a> })
+    };
+    view! { <div role="status">{move || note()}</div> }.boxed()
+}
+
+/// The dialog that enables or disables the rule.
+pub(super) fn dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
+    let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
+    let form = move || rule_form(id, view.with_untracked(|v| v.notes.two_person_rule), open);
+    view! { <Dialog open=open title="Two-person rule">{form()}</Dialog> }.boxed()
+}
+
+fn rule_form(id: StoredValue<ClusterId>, is_enabled: bool, open: RwSignal<bool>) -> AnyView {
+    let (reason, task) = (RwSignal::new(String::new()), Task::new());
+    let (navigator, toasts) = (Navigator::get(), Toasts::get());
+    let submit = Callback::new(move |()| {
+        task.run(move || async move {
+            let request =
+                rpc::approvals::set_two_person_rule(id.get_value(), !is_enabled, reason.get_untracked()).await?;
+            let _ = open.try_set(false);
+            match request {
+                Some(request) => navigator.go(routes::approval(&request)),
+                None => toasts.show("Two-person rule enabled"),
+            }
+            Ok(())
+        });
+    });
+    let explanation = if is_enabled {
+        view! { <p>"The two-person rule is enabled. To disable it, you need approval from another user who can run \
+        dangerous operations on this cluster."</p> }
+        .boxed()
+    } else {
+        view! {
+            <p>"One user requests an operation, and it starts when another user approves the same plan. The rule \
+             covers dangerous operations, operations that need a typed confirmation, bulk key deletion and \
+             removing the cluster from the console."</p>
+            <p>"It does not cover single-key changes, snapshots, imports or leadership transfers, or retrying, \
+             rolling back or continuing an approved operation. Disabling the rule takes two users, or one user \
+             on the console's host."</p>
+        }
+        .boxed()
+    };
+    let confirm_label = if is_enabled { "Request to disable" } else { "Enable" };
+    let fields = view! {
+        {explanation}
+        <Field label="Reason" name="rule_reason" value=reason error=task.field_error("reason") hint="Recorded in the audit log"/>
+    };
+    form(task, submit, fields.into_any(), dialog_buttons(confirm_label, task, open))
+}

@@ -1,0 +1,226 @@
+//! Finding hosts among many: a filter, what is wrong by check, and groups by a label. Invariant: all of it is in the URL and made of
+//! links, so that it works without wasm; what is pressed narrows what was looked for and keeps the rest of it.
+
+use super::rows::EvaluatedHost;
+use crate::{
+    components::{
+        search::{query_param_signal, search_field},
+        table::{Cell, Groups},
+    },
+    data::{Boxed, memo},
+    format,
+    navigate::Navigator,
+    routes,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    fleet::{Filter, host_matches, label_key},
+    host::HostSummary,
+};
+
+/// What the page is asked for.
+#[derive(Clone, Copy)]
+pub(super) struct HostListParams {
+    /// The filter.
+    pub(super) query: RwSignal<String>,
+    /// The key of the label by which hosts are grouped; empty for none.
+    group_by: RwSignal<String>,
+}
+
+/// The page that shows it.
+fn page_url(query: &str, group_by: &str) -> String {
+    let parts = [("q", query.trim()), ("by", group_by)];
+    let parts: Vec<String> = parts
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(name, value)| format!("{name}={}", routes::escape(value)))
+        .collect();
+    if parts.is_empty() { routes::HOSTS.into() } else { format!("{}?{}", routes::HOSTS, parts.join("&")) }
+}
+
+/// The filter without the checks that it names.
+fn without_checks(query: &str) -> String {
+    query.split_whitespace().filter(|word| !word.starts_with("check=")).collect::<Vec<_>>().join(" ")
+}
+
+/// What is wrong with how many of these hosts, most first.
+fn count_failed_checks<'a>(hosts: impl Iterator<Item = &'a EvaluatedHost>) -> Vec<(String, usize)> {
+    let mut counts: Vec<(String, usize)> = Vec::new();
+    for name in hosts.flat_map(|evaluated| &evaluated.failed_checks) {
+        match counts.iter_mut().find(|(existing, _)| existing == name) {
+            Some((_, count)) => *count += 1,
+            None => counts.push((name.clone(), 1)),
+        }
+    }
+    crate::sorting::sort_by_key(&mut counts, |(_, count)| std::cmp::Reverse(*count));
+    counts
+}
+
+/// A check as its link says it: `port_2379` → `port 2379 in use`.
+fn failed_check_label(name: &str) -> String {
+    match name {
+        "no_way_in" => "SSH connection failed".to_owned(),
+        "key_waits" => "host key not trusted".to_owned(),
+        "key_changed" => "host key changed".to_owned(),
+        _ if name.starts_with("port_") => format!("{} in use", format::humanize(name)),
+        _ => format::check_label(name),
+    }
+}
+
+/// The keys of all labels, each once.
+fn label_keys(hosts: &[HostSummary]) -> Vec<String> {
+    let mut keys: Vec<String> =
+        hosts.iter().flat_map(|host| &host.labels).filter_map(|label| label_key(label)).map(str::to_owned).collect();
+    crate::sorting::sort_by_key(&mut keys, Clone::clone);
+    keys.dedup();
+    keys
+}
+
+/// The groups of hosts by the value of the label `by`, each with the rows in it; those without such a label come last.
+fn groups(hosts: &[EvaluatedHost], group_by: &str) -> Groups {
+    let mut groups: Vec<(Option<&str>, Vec<&EvaluatedHost>)> = Vec::new();
+    for evaluated in hosts {
+        let label = evaluated.host.labels.iter().find(|label| label_key(label) == Some(group_by)).map(String::as_str);
+        match groups.iter_mut().find(|(existing, _)| *existing == label) {
+            Some((_, hosts)) => hosts.push(evaluated),
+            None => groups.push((label, vec![evaluated])),
+        }
+    }
+    // As a column of the table is sorted: rack=2 before rack=10.
+    let cell = |label: Option<&str>| Cell::text_or_dash(label.unwrap_or_default());
+    crate::sorting::sort_by(&mut groups, |(a, _), (b, _)| {
+        a.is_none().cmp(&b.is_none()).then_with(|| cell(*a).compare(&cell(*b)))
+    });
+    let title = |label: Option<&str>, hosts: &[&EvaluatedHost]| {
+        let not_ready = hosts.iter().filter(|evaluated| !evaluated.failed_checks.is_empty()).count();
+        let not_ready = if not_ready == 0 { String::new() } else { format!(", {not_ready} not ready") };
+        let label = label.map_or_else(|| format!("no {group_by}"), str::to_owned);
+        format!("{label} · {}{not_ready}", format::plural(hosts.len(), "host"))
+    };
+    let ids = |hosts: &[&EvaluatedHost]| hosts.iter().map(|evaluated| evaluated.host.id.to_string()).collect();
+    groups.iter().map(|(label, hosts)| (title(*label, hosts), ids(hosts))).collect()
+}
+
+impl HostListParams {
+    /// What the URL says.
+    pub(super) fn new() -> Self {
+        Self { query: query_param_signal("q"), group_by: query_param_signal("by") }
+    }
+
+    /// The groups of `hosts`; none unless they are asked for.
+    pub(super) fn groups(self, hosts: &[EvaluatedHost]) -> Option<Groups> {
+        self.group_by.with(|group_by| (!group_by.is_empty()).then(|| groups(hosts, group_by)))
+    }
+
+    /// Those that the filter lets through.
+    pub(super) fn matching(self, hosts: &[EvaluatedHost]) -> Vec<EvaluatedHost> {
+        let filter = self.query.with(|query| Filter::parse(query));
+        hosts
+            .iter()
+            .filter(|evaluated| host_matches(&filter, &evaluated.host, &evaluated.failed_checks))
+            .cloned()
+            .collect()
+    }
+
+    /// The field, the keys to group by, and what is wrong with how many.
+    pub(super) fn bar(self, all_hosts: RwSignal<Vec<HostSummary>>, evaluated: Memo<Vec<EvaluatedHost>>) -> AnyView {
+        let navigator = Navigator::get();
+        let update_url = Callback::new(move |()| {
+            navigator.replace(page_url(&self.query.get_untracked(), &self.group_by.get_untracked()))
+        });
+        let keys = memo(move || all_hosts.with(|hosts| label_keys(hosts)));
+        let failed_checks = memo(move || {
+            let filter = self.query.with(|query| Filter::parse(&without_checks(query)));
+            evaluated.with(|hosts| {
+                count_failed_checks(
+                    hosts.iter().filter(|evaluated| host_matches(&filter, &evaluated.host, &evaluated.failed_checks)),
+                )
+            })
+        });
+        view! {
+            <div class="fleet-bar">
+                {search_field(self.query, routes::HOSTS, "Filter hosts", "Filter: name, rack=4a, ready", update_url)}
+                {move || self.group_links(&keys.get())}
+            </div>
+            {move || self.failed_check_links(&failed_checks.get())}
+        }
+        .boxed()
+    }
+
+    fn group_links(self, keys: &[String]) -> Option<AnyView> {
+        let group_by = self.group_by.get();
+        let query = self.query.get();
+        let link = |key: &String| {
+            let is_active = *key == group_by;
+            link(page_url(&query, if is_active { "" } else { key }), is_active, key.clone())
+        };
+        (!keys.is_empty()).then(|| links("Group by", keys.iter().map(link).collect_view().into_any()))
+    }
+
+    fn failed_check_links(self, failed_checks: &[(String, usize)]) -> Option<AnyView> {
+        let (group_by, query) = (self.group_by.get(), self.query.get());
+        let base = without_checks(&query);
+        let link = |(name, count): &(String, usize)| {
+            let check = format!("check={name}");
+            let is_active = query.split_whitespace().any(|word| word == check);
+            let new_query = if is_active { base.clone() } else { format!("{base} {check}") };
+            link(page_url(&new_query, &group_by), is_active, format!("{} {count}", failed_check_label(name)))
+        };
+        (!failed_checks.is_empty())
+            .then(|| links("Not ready", failed_checks.iter().map(link).collect_view().into_any()))
+    }
+}
+
+fn link(href: String, is_active: bool, text: String) -> AnyView {
+    view! { <li><a class="label" href=href aria-current=is_active.then_some("true")>{text}</a></li> }.boxed()
+}
+
+fn links(title: &'static str, items: AnyView) -> AnyView {
+    view! { <div class="narrow"><span class="muted">{title}</span><ul class="labels" aria-label=title>{items}</ul></div> }
+        .boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::rows::evaluate, *};
+    use crate::sample;
+    use quorate_domain::{Timestamp, host::Contact};
+
+    fn hosts() -> Vec<HostSummary> {
+        let labelled = |n, labels: &[&str]| HostSummary {
+            labels: labels.iter().map(|&label| label.to_owned()).collect(),
+            ..sample::host(n)
+        };
+        let mut hosts =
+            vec![labelled(1, &["env=prod", "rack=4b"]), labelled(2, &["rack=4a"]), labelled(3, &["env=test"])];
+        hosts[1].contact = Contact::Failed { at: Timestamp(0), reason: "no route".into() };
+        hosts
+    }
+
+    #[test]
+    fn page_url_encodes_the_filter_and_grouping() {
+        assert_eq!(page_url(" ", ""), "/hosts");
+        assert_eq!(page_url("env=prod free", "rack"), "/hosts?q=env%3Dprod%20free&by=rack");
+        assert_eq!(without_checks("rack=4a check=clock  x"), "rack=4a x");
+    }
+
+    #[test]
+    fn hosts_are_grouped_by_the_value_of_a_label() {
+        let evaluated = evaluate(&hosts());
+        let titles: Vec<String> = groups(&evaluated, "rack").into_iter().map(|(title, _)| title).collect();
+        assert_eq!(titles, ["rack=4a · 1 host, 1 not ready", "rack=4b · 1 host", "no rack · 1 host"]);
+        assert_eq!(label_keys(&hosts()), ["env", "rack"]);
+    }
+
+    #[test]
+    fn counts_failed_checks_most_frequent_first() {
+        let mut hosts = hosts();
+        hosts[0].contact = hosts[1].contact.clone();
+        assert_eq!(count_failed_checks(evaluate(&hosts).iter()), [("no_way_in".to_owned(), 2)]);
+        assert_eq!(
+            [failed_check_label("port_2379"), failed_check_label("disk_latency")],
+            ["port 2379 in use", "disk latency"]
+        );
+        assert_eq!(failed_check_label("no_way_in"), "SSH connection failed");
+    }
+}

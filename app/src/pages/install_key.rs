@@ -1,0 +1,63 @@
+//! The key that a host is entered with, put there by a password, in a dialog. Invariant: the password leaves the field with the request and
+//! is kept nowhere; whether it worked is said in words of what was done.
+
+use crate::{
+    components::{
+        button::{Button, ButtonVariant},
+        dialog::Dialog,
+        field::Field,
+        form::form,
+        task::Task,
+        toast::Toasts,
+    },
+    data::Boxed,
+    rpc,
+    session::SecretInput,
+};
+use leptos::prelude::*;
+use quorate_domain::host::{HostSummary, KeyInstallResult};
+
+/// The dialog.
+#[component]
+pub(crate) fn InstallKeyDialog(open: RwSignal<bool>, host: Memo<HostSummary>, on_installed: Callback<()>) -> AnyView {
+    let password = RwSignal::new(String::new());
+    let toasts = Toasts::get();
+    let task = Task::new();
+    let submit = Callback::new(move |()| {
+        let (id, user) = host.with_untracked(|h| (h.id.clone(), h.user.clone()));
+        let secret = SecretInput::new(password.get_untracked());
+        password.set(String::new());
+        task.run(move || {
+            let (id, user, secret) = (id.clone(), user.clone(), secret.clone());
+            async move {
+                toasts.show(match rpc::hosts::install_ssh_key(id, secret).await? {
+                    KeyInstallResult::Added => format!("Key added to {user}'s authorized_keys"),
+                    KeyInstallResult::Present => format!("The key is already in {user}'s authorized_keys"),
+                });
+                open.set(false);
+                on_installed.try_run(());
+                Ok(())
+            }
+        });
+    });
+    let content = move || {
+        let fields = view! {
+            <p>
+                "The console logs in once as "<code>{move || host.with(|h| h.user.clone())}</code>
+                " with the password and adds "{move || host.with(key_description)}" to that user's authorized_keys."
+            </p>
+            <Field label="SSH password" name="login_password" kind="password" autocomplete="off" value=password error=task.field_error("password") hint="Used once and not stored."/>
+        };
+        let buttons = view! {
+            <Button label="Install key" variant=ButtonVariant::Primary submit=true busy=task.busy/>
+            <Button label="Cancel" on_press=Callback::new(move |()| open.set(false))/>
+        };
+        form(task, submit, fields.into_any(), buttons.into_any())
+    };
+    view! { <Dialog open=open title="Install SSH key">{content()}</Dialog> }.boxed()
+}
+
+/// The key that is put there, in words.
+fn key_description(host: &HostSummary) -> &'static str {
+    if host.key.is_none() { "the console's public key" } else { "the public key selected for this host" }
+}

@@ -1,0 +1,113 @@
+//! "On every member?": one key as each member has it. Invariant: members are asked when the tab is opened or the button pressed,
+//! and it is said when that was.
+
+use super::detail::SelectedKey;
+use crate::{
+    components::{
+        badge::{Tone, badge},
+        button::Button,
+        problem::ProblemBox,
+        table::{Cell, Column, DataTable, Row},
+        task::Task,
+        time,
+    },
+    data::memo,
+    format, rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::keys::{MemberReading, ReplicationCheck};
+
+static COLUMNS: [Column; 5] = [
+    Column::text("Member"),
+    Column::number("Member revision"),
+    Column::number("Mod revision"),
+    Column::number("Size"),
+    Column::text("SHA-256"),
+];
+
+/// The tab.
+pub(super) fn tab(selected: SelectedKey) -> AnyView {
+    let response = RwSignal::new(None::<ReplicationCheck>);
+    let task = Task::new();
+    let refresh = Callback::new(move |()| {
+        task.run(move || async move {
+            let result = rpc::keys::read_from_members(selected.browser.cluster(), selected.name()).await?;
+            let _ = response.try_set(Some(result));
+            Ok(())
+        });
+    });
+    Effect::new(move |_| {
+        refresh.try_run(());
+    });
+    let rows = memo(move || {
+        response.with(|response| response.as_ref().map_or_else(Vec::new, |a| a.members.iter().map(row).collect()))
+    });
+    let verdict = move || {
+        response.with(|response| {
+            let response = response.as_ref()?;
+            let result = badge(tone(response.agree), response.summary.clone());
+            Some(
+                view! { <p role="status">{result}" "<span class="muted">"checked "{time::ago(response.at)}</span></p> },
+            )
+        })
+    };
+    view! {
+        {move || verdict()}
+        <ProblemBox problem=task.problem/>
+        <DataTable caption="Key on each member" columns=&COLUMNS rows=rows/>
+        <div class="form-actions"><Button label="Refresh" busy=task.busy on_press=refresh/></div>
+    }
+    .into_any()
+}
+
+fn tone(agree: Option<bool>) -> Tone {
+    match agree {
+        Some(true) => Tone::Ok,
+        Some(false) => Tone::Bad,
+        None => Tone::Quiet,
+    }
+}
+
+fn row(reading: &MemberReading) -> Row {
+    let responded = reading.problem.is_empty();
+    let checksum = match (responded, reading.mod_revision) {
+        (false, _) => Cell::Badge { tone: Tone::Risk, text: reading.problem.clone() },
+        (true, None) => Cell::Muted("key not found".into()),
+        (true, Some(_)) => Cell::Mono(reading.digest.clone()),
+    };
+    let size = |size: u64| Cell::Number { value: size, text: format::bytes(size) };
+    Row {
+        key: reading.member.to_string(),
+        cells: vec![
+            Cell::Text(reading.name.clone()),
+            if responded { Cell::count(reading.revision.0) } else { Cell::Empty },
+            reading.mod_revision.map_or(Cell::Empty, |revision| Cell::count(revision.0)),
+            reading.size.map_or(Cell::Empty, |bytes| size(bytes.0)),
+            checksum,
+        ],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::{MemberId, json_u64::JsonU64};
+
+    #[test]
+    fn distinguishes_an_unreachable_member_from_a_missing_key() {
+        let mut reading = MemberReading {
+            member: MemberId(1),
+            name: "lab1".into(),
+            revision: JsonU64(9),
+            mod_revision: None,
+            size: None,
+            digest: String::new(),
+            problem: String::new(),
+        };
+        assert_eq!(row(&reading).cells[4], Cell::Muted("key not found".into()));
+        reading.problem = "no answer within 2 s".into();
+        assert_eq!(row(&reading).cells[1], Cell::Empty);
+        assert!(matches!(&row(&reading).cells[4], Cell::Badge { tone: Tone::Risk, .. }));
+        assert_eq!((tone(Some(false)), tone(None)), (Tone::Bad, Tone::Quiet));
+    }
+}

@@ -1,0 +1,193 @@
+//! What is done with many keys: a menu above the list, and the same beside it for the folder at hand. Invariant: what is meant
+//! is said before anything is pressed; what somebody may not do with all of the folder at hand is not there. The work itself is an
+//! operation or a page of its own, which get the folder in their path.
+
+use super::{browser::KeyBrowser, permissions::KeyPermissions, sizes::SizeScan};
+use crate::{
+    components::{
+        button::{Button, ButtonVariant, link_button},
+        icon::Icon,
+        menu::{MenuAction, menu},
+    },
+    data::{Boxed, memo},
+    format, routes,
+};
+use leptos::prelude::*;
+use quorate_domain::{Action, keys::Key};
+
+/// What can be opened here.
+#[derive(Clone, Copy)]
+pub(super) struct BulkMenu {
+    browser: KeyBrowser,
+    /// The dialog that exports.
+    pub(super) export_open: RwSignal<bool>,
+    /// The dialog with the files that the console keeps.
+    pub(super) saved_files_open: RwSignal<bool>,
+    /// The folder whose changes are shown as they come; empty for all keys.
+    pub(super) watching: RwSignal<Option<Key>>,
+    /// Measures values.
+    pub(super) scan: SizeScan,
+}
+
+impl BulkMenu {
+    /// Nothing is open.
+    pub(super) fn new(browser: KeyBrowser) -> Self {
+        let (export_open, saved_files_open) = (RwSignal::new(false), RwSignal::new(false));
+        Self { browser, export_open, saved_files_open, watching: RwSignal::new(None), scan: SizeScan::new(browser) }
+    }
+
+    /// Whether changes of a folder can be shown: a snapshot has none.
+    fn may_watch(self, folder: &Key) -> bool {
+        self.browser.snapshot().is_none() && self.browser.permissions.may(Action::ReadValues, folder)
+    }
+
+    /// Shows the changes of a folder in place of the chosen key.
+    fn watch(self, folder: Key) {
+        self.watching.set(Some(folder));
+        self.browser.select(None);
+    }
+
+    /// The menu; nothing for whoever may do none of it.
+    pub(super) fn menu(self) -> AnyView {
+        let current_folder = memo(move || self.browser.current_folder());
+        let allowed = memo(move || {
+            current_folder.with(|current_folder| BulkPermissions::for_folder(self.browser.permissions, current_folder))
+        });
+        view! { {move || self.menu_of(allowed.get(), current_folder)} }.into_any()
+    }
+
+    fn menu_of(self, allowed: BulkPermissions, current_folder: Memo<Key>) -> AnyView {
+        let link_to = |page: routes::BulkPage| {
+            MenuAction::Link(Signal::derive(move || {
+                current_folder.with(|current_folder| routes::bulk_keys(&self.browser.cluster(), page, current_folder))
+            }))
+        };
+        let open_dialog = |dialog: RwSignal<bool>| MenuAction::Run(Callback::new(move |()| dialog.set(true)));
+        let snapshot = self.browser.snapshot().map(|opened| opened.snapshot);
+        let restore = MenuAction::Run(Callback::new(move |()| self.restore_prefix(current_folder.get_untracked())));
+        let watch = MenuAction::Run(Callback::new(move |()| self.watch(current_folder.get_untracked())));
+        let watch_all = MenuAction::Run(Callback::new(move |()| self.watch(Key::default())));
+        let scan = MenuAction::Run(Callback::new(move |()| self.scan.start(current_folder.get_untracked())));
+        let compare = match snapshot.clone() {
+            Some(id) => MenuAction::Link(Signal::derive(move || {
+                current_folder.with(|current_folder| routes::compare_snapshot(&id, current_folder))
+            })),
+            None => link_to(routes::BulkPage::Compare),
+        };
+        let entries: Vec<_> = [
+            (snapshot.is_some(), "Restore to a cluster…", restore),
+            (allowed.read && snapshot.is_none(), "Watch changes", watch),
+            (self.may_watch(&Key::default()), "Watch all keys", watch_all),
+            (allowed.read, "Scan value sizes", scan),
+            (allowed.read, "Export…", open_dialog(self.export_open)),
+            (allowed.import, "Import…", link_to(routes::BulkPage::Import)),
+            (allowed.copy, "Copy to another cluster…", link_to(routes::BulkPage::Copy)),
+            (allowed.read, "Compare…", compare),
+            (allowed.delete, "Delete by prefix…", link_to(routes::BulkPage::Delete)),
+            (allowed.saved_files, "Saved files…", open_dialog(self.saved_files_open)),
+        ]
+        .into_iter()
+        .filter_map(|(allowed, label, action)| allowed.then_some((label, action)))
+        .collect();
+        if entries.is_empty() {
+            return ().into_any();
+        }
+        let caption = Signal::derive(move || current_folder.with(scope_caption));
+        let content = view! { <span>"Import / export"</span>{Icon::Down.view()} }.into_any();
+        menu("Import / export", ("button", content), caption, entries)
+    }
+
+    /// Asks where the keys below a prefix of the snapshot go.
+    fn restore_prefix(self, prefix: Key) {
+        self.browser.restoring.set(Some((prefix, false)));
+    }
+
+    /// The folder at hand, and what can be done with all of it; nothing at the very top.
+    pub(super) fn folder_card(self) -> AnyView {
+        let folder_info = memo(move || (self.browser.current_folder(), self.browser.focused_key_count()));
+        let card = move || {
+            let (current_folder, keys) = folder_info.get();
+            (!current_folder.is_empty()).then(|| self.card(&current_folder, keys))
+        };
+        view! { {move || card()} }.into_any()
+    }
+
+    fn card(self, current_folder: &Key, keys: Option<u64>) -> AnyView {
+        let (allowed, cluster) =
+            (BulkPermissions::for_folder(self.browser.permissions, current_folder), self.browser.cluster());
+        let path = |page| routes::bulk_keys(&cluster, page, current_folder);
+        let export = Callback::new(move |()| self.export_open.set(true));
+        let export = allowed.read.then(|| view! { <Button label="Export…" on_press=export/> });
+        let prefix = current_folder.clone();
+        let restore = self.browser.snapshot().map(|_| {
+            let restore = Callback::new(move |()| self.restore_prefix(prefix.clone()));
+            view! { <Button label="Restore these keys…" variant=ButtonVariant::Primary on_press=restore/> }
+        });
+        let (watched, scanned) = (current_folder.clone(), current_folder.clone());
+        let watch = self.may_watch(current_folder).then(|| {
+            let watch = Callback::new(move |()| self.watch(watched.clone()));
+            view! { <Button label="Watch changes" on_press=watch/> }
+        });
+        let scan = allowed.read.then(|| {
+            let scan = Callback::new(move |()| self.scan.start(scanned.clone()));
+            view! { <Button label="Scan sizes" on_press=scan/> }
+        });
+        let copy = allowed.copy.then(|| link_button(ButtonVariant::Plain, path(routes::BulkPage::Copy), "Copy…"));
+        let delete =
+            allowed.delete.then(|| link_button(ButtonVariant::Danger, path(routes::BulkPage::Delete), "Delete…"));
+        view! {
+            <section class="key-folder" aria-label="Folder">
+                <h2><bdi><code>{current_folder.to_string()}</code></bdi></h2>
+                <p class="muted">{folder_summary(keys)}</p>
+                <div class="form-actions">{restore}{watch}{export}{copy}{scan}{delete}</div>
+            </section>
+        }
+        .boxed()
+    }
+}
+
+/// What somebody may do with all keys of a folder.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct BulkPermissions {
+    read: bool,
+    import: bool,
+    copy: bool,
+    delete: bool,
+    /// See what was kept before keys were changed.
+    saved_files: bool,
+}
+
+impl BulkPermissions {
+    fn for_folder(permissions: KeyPermissions, current_folder: &Key) -> Self {
+        let read = permissions.may(Action::ReadValues, current_folder);
+        let import = permissions.can_run_operations && permissions.can_write;
+        let delete = permissions.can_run_operations && permissions.may(Action::DeleteKeys, current_folder);
+        Self { read, import, copy: read && import, delete, saved_files: permissions.can_write }
+    }
+}
+
+/// What the entries of the menu are about.
+fn scope_caption(current_folder: &Key) -> String {
+    if current_folder.is_empty() { "All keys".to_owned() } else { format!("Keys with prefix {current_folder}") }
+}
+
+fn folder_summary(keys: Option<u64>) -> String {
+    match keys {
+        None => "Folder of all keys with this prefix.".to_owned(),
+        Some(1) => "Folder with 1 key.".to_owned(),
+        Some(keys) => format!("Folder with {} keys.", format::count(keys)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn describes_the_menu_scope_and_folder_size() {
+        assert_eq!(scope_caption(&Key::default()), "All keys");
+        assert_eq!(scope_caption(&Key(b"/a\xff/".to_vec())), "Keys with prefix /a\\xff/");
+        assert_eq!(folder_summary(Some(1)), "Folder with 1 key.");
+        assert!(folder_summary(None).starts_with("Folder of all keys"));
+    }
+}

@@ -1,0 +1,180 @@
+//! What a comparison asks for and found so far. Invariant: pure; both sides stay at the revisions of the first answer, and what is
+//! counted is whole even where the list is cut.
+
+use super::super::{export::parse_revision, new_key::parse_prefix};
+use crate::format;
+use quorate_domain::{
+    ClusterId,
+    json_u64::JsonU64,
+    keys::{ComparePage, CompareQuery, DifferenceKind, KeyDifference},
+    problem::FieldError,
+};
+
+/// Differences that the page remembers; more are only counted.
+const MAX_LISTED: usize = 5000;
+
+/// What was found so far.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct CompareResults {
+    pub(super) only_in_source: u64,
+    pub(super) only_in_target: u64,
+    pub(super) different: u64,
+    pub(super) identical: u64,
+    pub(super) list: Vec<KeyDifference>,
+    /// What was compared; its revisions are known once there was an answer.
+    pub(super) query: CompareQuery,
+    /// Nothing was left out at the end.
+    pub(super) is_complete: bool,
+}
+
+impl CompareResults {
+    pub(super) fn add_page(&mut self, page: ComparePage) {
+        for difference in page.differences {
+            let counter = match difference.kind {
+                DifferenceKind::OnlyHere => &mut self.only_in_source,
+                DifferenceKind::OnlyThere => &mut self.only_in_target,
+                DifferenceKind::Differs => &mut self.different,
+            };
+            *counter += 1;
+            if self.list.len() < MAX_LISTED {
+                self.list.push(difference);
+            }
+        }
+        self.identical += page.same.0;
+        self.query.revision = Some(page.revision);
+        self.query.other_revision = Some(page.other_revision);
+        self.is_complete = page.next.is_none();
+        self.query.after = page.next;
+    }
+
+    pub(super) fn differences(&self) -> u64 {
+        self.only_in_source + self.only_in_target + self.different
+    }
+
+    pub(super) fn compared(&self) -> u64 {
+        self.differences() + self.identical
+    }
+
+    /// `3 only here · 1 only there · 2 differ · 900 the same`.
+    pub(super) fn summary(&self) -> String {
+        let counts = [
+            (self.only_in_source, "only in source"),
+            (self.only_in_target, "only in target"),
+            (self.different, "different"),
+            (self.identical, "identical"),
+        ];
+        counts.map(|(count, label)| format!("{} {label}", format::count(count))).join(" · ")
+    }
+
+    /// At which revisions.
+    pub(super) fn revisions_text(&self) -> String {
+        let revision = |revision: Option<JsonU64>| format::count(revision.unwrap_or_default().0);
+        format!(
+            "source at rev {}, target at rev {}",
+            revision(self.query.revision),
+            revision(self.query.other_revision)
+        )
+    }
+}
+
+/// What was typed, or all that is wrong with it. `there` is the cluster itself for two revisions of it.
+pub(super) fn query(
+    source: &ClusterId,
+    target: &str,
+    prefix: &str,
+    revisions: (&str, &str),
+) -> Result<CompareQuery, Vec<FieldError>> {
+    let mut errors = Vec::new();
+    let prefix = parse_prefix("prefix", prefix).map_err(|problem| errors.extend(problem.fields)).unwrap_or_default();
+    let mut parse_field = |field: &str, text: &str| match parse_revision(text) {
+        Ok(revision) => revision.map(JsonU64),
+        Err(message) => {
+            errors.push(FieldError { field: field.into(), message });
+            None
+        }
+    };
+    let (revision, other_revision) = (parse_field("revision", revisions.0), parse_field("other_revision", revisions.1));
+    let other = target.parse::<ClusterId>().ok().filter(|target| target != source);
+    if errors.is_empty() && other.is_none() && revision == other_revision {
+        let message = "Source and target are the same. Enter a different revision or select another cluster";
+        errors.push(FieldError { field: "other_revision".into(), message: message.into() });
+    }
+    if !errors.is_empty() {
+        return Err(errors);
+    }
+    Ok(CompareQuery { prefix, revision, other, other_revision, ..CompareQuery::default() })
+}
+
+/// Sizes and revisions of both sides, as far as there are any.
+pub(super) fn note(difference: &KeyDifference) -> String {
+    let sides = [("source", &difference.here), ("target", &difference.there)];
+    let parts = sides.into_iter().filter_map(|(side, meta)| {
+        let meta = meta.as_ref()?;
+        let size = meta.size.map_or_else(String::new, |size| format!("{}, ", format::bytes(size.0)));
+        Some(format!("{side} {size}rev {}", format::count(meta.mod_revision.0)))
+    });
+    parts.collect::<Vec<_>>().join(" · ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+    use quorate_domain::keys::Key;
+
+    fn id(n: u8) -> ClusterId {
+        ClusterId::from_random([n; 10])
+    }
+
+    fn difference(kind: DifferenceKind) -> KeyDifference {
+        KeyDifference { key: Key::raw("a"), kind, here: Some(sample::key_meta()), there: None }
+    }
+
+    #[test]
+    fn query_rejects_the_same_cluster_at_the_same_revision() {
+        let fields = |result: Result<CompareQuery, Vec<FieldError>>| {
+            result.expect_err("wrong").into_iter().map(|error| error.field).collect::<Vec<_>>()
+        };
+        let same_cluster = id(1).to_string();
+        assert_eq!(fields(query(&id(1), &same_cluster, "/a/", ("", ""))), ["other_revision"]);
+        assert_eq!(fields(query(&id(1), &same_cluster, "\\q", ("x", "-1"))), ["prefix", "revision", "other_revision"]);
+        let two_revisions = query(&id(1), &same_cluster, "/a/", ("", "7")).expect("two revisions");
+        assert_eq!(
+            (two_revisions.other, two_revisions.revision, two_revisions.other_revision),
+            (None, None, Some(JsonU64(7)))
+        );
+        let other = query(&id(1), &id(2).to_string(), "", ("", "")).expect("two clusters");
+        assert_eq!((other.other, other.prefix), (Some(id(2)), Key::default()));
+    }
+
+    #[test]
+    fn counts_all_differences_but_limits_the_list() {
+        let mut results = CompareResults::default();
+        let page = |next: Option<Key>| ComparePage {
+            differences: vec![difference(DifferenceKind::OnlyHere); 3000],
+            same: JsonU64(2),
+            next,
+            revision: JsonU64(9),
+            other_revision: JsonU64(8),
+        };
+        results.add_page(page(Some(Key::raw("m"))));
+        assert!(!results.is_complete && results.query.after == Some(Key::raw("m")));
+        assert_eq!(
+            (results.query.revision, results.query.other_revision),
+            (Some(JsonU64(9)), Some(JsonU64(8))),
+            "both stay there"
+        );
+        results.add_page(page(None));
+        assert_eq!(
+            (results.list.len(), results.only_in_source, results.compared(), results.is_complete),
+            (MAX_LISTED, 6000, 6004, true)
+        );
+        let summary = results.summary().replace('\u{202f}', " ");
+        assert_eq!(summary, "6 000 only in source · 0 only in target · 0 different · 4 identical");
+    }
+
+    #[test]
+    fn note_shows_the_size_and_revision_of_each_side() {
+        assert_eq!(note(&difference(DifferenceKind::OnlyHere)), "source 10 B, rev 5");
+    }
+}

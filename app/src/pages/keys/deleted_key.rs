@@ -1,0 +1,88 @@
+//! The chosen key is not there (any more). Invariant: it is said whatever of the key is looked at, and what was seen of it last is one
+//! press away as long as etcd keeps it; it is put back only if nobody made the key anew.
+
+use super::{
+    detail::{KeyTab, SelectedKey, conflict_error},
+    history::restore,
+};
+use crate::{
+    components::{
+        button::{Button, ButtonVariant},
+        icon::Icon,
+        problem::ProblemBox,
+        task::Task,
+    },
+    data::Boxed,
+    format,
+};
+use leptos::prelude::*;
+use quorate_domain::{Action, json_u64::JsonU64, keys::EditOutcome};
+
+/// What stands above the rest of a key that is gone.
+pub(super) fn deleted_key_banner(selected: SelectedKey) -> AnyView {
+    let last_viewed = selected.view.with_untracked(|view| view.as_ref().map(|view| view.meta.mod_revision));
+    let can_write = selected.may(Action::WriteKeys);
+    let task = Task::new();
+    let on_restore = Callback::new(move |()| {
+        let Some(revision) = last_viewed else { return };
+        task.run(move || async move {
+            match restore(selected, revision, JsonU64(0)).await? {
+                EditOutcome::Done => Ok(()),
+                EditOutcome::Conflict => {
+                    if selected.is_shown() {
+                        selected.reload();
+                    }
+                    Err(conflict_error("it was not restored", "The key has been recreated. Review its current value."))
+                }
+            }
+        });
+    });
+    let restore = last_viewed.filter(|_| can_write).map(|_| {
+        view! { <Button label="Restore key" variant=ButtonVariant::Primary busy=task.busy on_press=on_restore/> }
+    });
+    let history = Callback::new(move |()| selected.tab.set(KeyTab::History));
+    view! {
+        <div class="note tone-risk" role="alert">
+            {Icon::Risk.view()}
+            <div>
+                <p class="note-title">{title(last_viewed)}</p>
+                <p>{explanation(last_viewed, can_write)}</p>
+                <div class="form-actions">
+                    {restore}
+                    <Button label="View history" on_press=history/>
+                </div>
+                <ProblemBox problem=task.problem/>
+            </div>
+        </div>
+    }
+    .boxed()
+}
+
+fn title(last_viewed: Option<JsonU64>) -> &'static str {
+    if last_viewed.is_some() { "This key was deleted" } else { "Key not found" }
+}
+
+fn explanation(last_viewed: Option<JsonU64>, can_write: bool) -> String {
+    match last_viewed {
+        Some(revision) => {
+            let restore = if can_write { " You can restore that version." } else { "" };
+            format!("The key no longer exists. You last viewed it at rev {}.{restore}", format::count(revision.0))
+        }
+        None => {
+            "The key was deleted or never existed. Its history shows any versions since the last compaction.".to_owned()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn distinguishes_a_deleted_key_from_one_never_viewed() {
+        assert_eq!((title(Some(JsonU64(7))), title(None)), ("This key was deleted", "Key not found"));
+        assert!(explanation(Some(JsonU64(7)), true).ends_with("rev 7. You can restore that version."));
+        assert!(explanation(Some(JsonU64(7)), false).ends_with("rev 7."), "whoever may not write is offered nothing");
+        assert!(explanation(None, true).contains("history"));
+    }
+}

@@ -1,0 +1,87 @@
+//! Where somebody is among all leases. Invariant: pure; the way back leads through the pages that were there, and what is put into a page
+//! beside its own leases (a new one, one that was looked for) does not count.
+
+use crate::format;
+use quorate_domain::{LeaseId, keys::LeasePage};
+
+/// Where a page begins: behind this lease, which is the one of this number.
+type PageStart = (Option<LeaseId>, u64);
+
+/// A page of leases and those before it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct LeasePager {
+    previous_pages: Vec<PageStart>,
+    start: PageStart,
+    page_len: u64,
+    /// The last lease of this page, if others follow.
+    next: Option<LeaseId>,
+    /// How many there are.
+    pub(super) total: u64,
+}
+
+impl LeasePager {
+    /// The same place, now that its page is there.
+    pub(super) fn with_page(self, page: &LeasePage) -> Self {
+        Self { page_len: page.leases.len() as u64, next: page.next, total: page.total.0, ..self }
+    }
+
+    /// The lease behind which the page begins.
+    pub(super) fn after(&self) -> Option<LeaseId> {
+        self.start.0
+    }
+
+    pub(super) fn is_first(&self) -> bool {
+        self.previous_pages.is_empty()
+    }
+
+    pub(super) fn is_last(&self) -> bool {
+        self.next.is_none()
+    }
+
+    pub(super) fn has_several_pages(&self) -> bool {
+        !self.is_first() || !self.is_last()
+    }
+
+    /// The page behind this one.
+    pub(super) fn forward(&self) -> Self {
+        let previous_pages = self.previous_pages.iter().copied().chain([self.start]).collect();
+        Self { previous_pages, start: (self.next, self.start.1 + self.page_len), ..self.clone() }
+    }
+
+    /// The page before this one.
+    pub(super) fn back(&self) -> Self {
+        let mut back = self.clone();
+        back.start = back.previous_pages.pop().unwrap_or_default();
+        back
+    }
+
+    /// `101 to 200 of 12 345`.
+    pub(super) fn range_text(&self) -> String {
+        let (first, last) = (self.start.1 + 1, self.start.1 + self.page_len);
+        format!("{} to {} of {}", format::count(first), format::count(last), format::count(self.total))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::{json_u64::JsonU64, keys::Lease};
+
+    fn page(count: usize, next: Option<u64>) -> LeasePage {
+        let lease = Lease { id: LeaseId(1), ttl: 1, granted: 1, keys: Vec::new(), key_count: Some(0) };
+        LeasePage { leases: vec![lease; count], next: next.map(LeaseId), total: JsonU64(250) }
+    }
+
+    #[test]
+    fn pages_forward_and_back_to_the_same_positions() {
+        let first = LeasePager::default().with_page(&page(100, Some(9)));
+        assert!(first.range_text() == "1 to 100 of 250" && first.is_first() && first.has_several_pages());
+        let second = first.forward().with_page(&page(100, Some(20)));
+        assert_eq!((second.after(), second.range_text().as_str()), (Some(LeaseId(9)), "101 to 200 of 250"));
+        let third = second.forward().with_page(&page(50, None));
+        assert!(third.range_text() == "201 to 250 of 250" && third.is_last());
+        assert_eq!(third.back().with_page(&page(100, Some(20))), second);
+        assert_eq!(third.back().back().with_page(&page(100, Some(9))), first);
+        assert!(!LeasePager::default().with_page(&page(3, None)).has_several_pages());
+    }
+}

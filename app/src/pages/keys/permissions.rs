@@ -1,0 +1,167 @@
+//! What somebody may do with which keys, as the page knows it. Invariant: the rule is `Rights`' own, the one that the server asks, so that
+//! nothing is offered that would be refused; the server asks all the same.
+
+use crate::session::Session;
+use leptos::prelude::*;
+use quorate_domain::{
+    Action, ClusterId, Problem, Rights, Role, Scope,
+    keys::{Key, is_key_action},
+};
+
+/// The most prefixes that are named.
+const MAX_LISTED_PREFIXES: usize = 5;
+
+/// What somebody may do with keys of one cluster, or of an opened snapshot.
+#[derive(Clone, Copy)]
+pub(super) struct KeyPermissions {
+    /// Whether some values may be read. Of which keys is [`Reach::may`]'s to say, as for the next one.
+    pub(super) can_read_values: bool,
+    pub(super) can_write: bool,
+    pub(super) can_manage: bool,
+    /// Whether operations may be started, such as those on many keys.
+    pub(super) can_run_operations: bool,
+    rights: StoredValue<ScopedRights>,
+}
+
+/// The rights in a cluster; none for an opened snapshot, which is read whole and never written.
+struct ScopedRights(Option<(Rights, ClusterId)>);
+
+impl KeyPermissions {
+    /// Of whoever looks at the page, in `cluster`.
+    pub(super) fn for_cluster(cluster: &ClusterId) -> Self {
+        let rights = Session::get().rights().unwrap_or_else(|| Rights::from_role(Role::Viewer));
+        Self::new(ScopedRights(Some((rights, cluster.clone()))))
+    }
+
+    /// Of whoever opened a snapshot.
+    pub(super) fn for_snapshot() -> Self {
+        Self::new(ScopedRights(None))
+    }
+
+    fn new(scoped: ScopedRights) -> Self {
+        Self {
+            can_read_values: scoped.allows_anywhere(Action::ReadValues),
+            can_write: scoped.allows_anywhere(Action::WriteKeys),
+            can_manage: scoped.allows_anywhere(Action::ManageKeys),
+            can_run_operations: scoped.allows_anywhere(Action::RunGuarded),
+            rights: StoredValue::new(scoped),
+        }
+    }
+
+    /// Whether `action` may be done with every key that starts with `key`, and so with `key` itself.
+    pub(super) fn may(self, action: Action, key: &Key) -> bool {
+        self.rights.with_value(|scoped| scoped.may(action, key))
+    }
+
+    /// The same for what was typed.
+    ///
+    /// # Errors
+    /// At `field`, with what the rules allow instead.
+    pub(super) fn check(self, action: Action, key: &Key, field: &'static str) -> Result<(), Problem> {
+        if self.may(action, key) { Ok(()) } else { Err(Problem::field(field, self.denial_message(action))) }
+    }
+
+    /// Whether rules for keys say what may be done, and not the role alone.
+    pub(super) fn has_key_rules(self) -> bool {
+        self.rights
+            .with_value(|scoped| scoped.0.as_ref().is_some_and(|(rights, cluster)| rights.has_key_rules_in(cluster)))
+    }
+
+    /// Where `action` may be done, for somebody who may not do it everywhere.
+    pub(super) fn denial_message(self, action: Action) -> String {
+        self.rights.with_value(|scoped| scoped.denial_message(action))
+    }
+}
+
+impl ScopedRights {
+    fn allows_anywhere(&self, action: Action) -> bool {
+        match &self.0 {
+            Some((rights, cluster)) => rights.allows(action, &Scope::Cluster(cluster.clone())),
+            None => self.may(action, &Key::default()),
+        }
+    }
+
+    fn may(&self, action: Action, key: &Key) -> bool {
+        match &self.0 {
+            Some((rights, cluster)) => rights.allows_key(action, cluster, key.as_bytes()),
+            None => matches!(action, Action::ViewKeys | Action::ReadValues),
+        }
+    }
+
+    fn denial_message(&self, action: Action) -> String {
+        match &self.0 {
+            Some((rights, cluster)) if is_key_action(action) && rights.has_key_rules_in(cluster) => {
+                key_rule_message(action, &rights.prefixes(action, cluster).unwrap_or_default())
+            }
+            _ => "Your role does not allow this action in this cluster".to_owned(),
+        }
+    }
+}
+
+fn key_rule_message(action: Action, prefixes: &[Key]) -> String {
+    let verb = match action {
+        Action::ReadValues => "read values",
+        Action::WriteKeys => "write keys",
+        Action::DeleteKeys => "delete keys",
+        _ => "list keys",
+    };
+    let mut listed: Vec<String> = prefixes.iter().take(MAX_LISTED_PREFIXES).map(Key::to_string).collect();
+    match prefixes.len().saturating_sub(MAX_LISTED_PREFIXES) {
+        0 => {}
+        1 => listed.push("1 more prefix".to_owned()),
+        more => listed.push(format!("{more} more prefixes")),
+    }
+    match listed.as_slice() {
+        [] => format!("Your key rules do not allow you to {verb} in this cluster"),
+        listed => format!("In this cluster, your key rules allow you to {verb} only under {}", listed.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::keys::KeyRule;
+
+    fn scoped_rights(role: Role, prefixes: &[&str]) -> ScopedRights {
+        let rule =
+            |prefix: &&str| KeyRule { cluster: None, prefix: Key::raw(prefix), read: true, write: true, delete: false };
+        let rights = Rights { key_rules: prefixes.iter().map(rule).collect(), ..Rights::from_role(role) };
+        ScopedRights(Some((rights, ClusterId::from_random([1; 10]))))
+    }
+
+    #[test]
+    fn key_rule_gives_viewers_and_operators_the_same_key_access() {
+        for role in [Role::Viewer, Role::Operator] {
+            let scoped = scoped_rights(role, &["/app/"]);
+            assert!(scoped.allows_anywhere(Action::WriteKeys) && !scoped.allows_anywhere(Action::DeleteKeys));
+            assert!(
+                scoped.may(Action::WriteKeys, &Key::raw("/app/a")) && !scoped.may(Action::ReadValues, &Key::raw("/b"))
+            );
+            assert!(!scoped.may(Action::ReadValues, &Key::default()), "not all of them");
+            assert_eq!(
+                scoped.allows_anywhere(Action::RunGuarded),
+                role == Role::Operator,
+                "rules for keys start no operations"
+            );
+        }
+        let plain = scoped_rights(Role::Viewer, &[]);
+        assert!(!plain.allows_anywhere(Action::ReadValues) && plain.may(Action::ViewKeys, &Key::raw("/b")));
+    }
+
+    #[test]
+    fn denial_message_lists_the_permitted_prefixes() {
+        let message = scoped_rights(Role::Operator, &["/app/"]).denial_message(Action::WriteKeys);
+        assert_eq!(message, "In this cluster, your key rules allow you to write keys only under /app/");
+        assert!(scoped_rights(Role::Viewer, &[]).denial_message(Action::ReadValues).starts_with("Your role"));
+        let many: Vec<Key> = (0..7).map(|n| Key::raw(&format!("/{n}"))).collect();
+        assert!(key_rule_message(Action::ViewKeys, &many).ends_with("/4, 2 more prefixes"));
+        assert!(key_rule_message(Action::DeleteKeys, &[]).contains("do not allow you to delete"));
+    }
+
+    #[test]
+    fn opened_snapshot_is_fully_readable_and_never_writable() {
+        let snapshot = ScopedRights(None);
+        assert!(snapshot.may(Action::ReadValues, &Key::default()) && !snapshot.allows_anywhere(Action::WriteKeys));
+        assert!(!snapshot.allows_anywhere(Action::ManageKeys) && !snapshot.allows_anywhere(Action::RunGuarded));
+    }
+}

@@ -1,0 +1,119 @@
+//! The undo bin: what was overwritten or deleted and can be put back. Invariant: it is read when it is opened; nothing is put
+//! back over a change that came after.
+
+use super::{browser::KeyBrowser, on_undo_response};
+use crate::{
+    components::{
+        button::{Button, ButtonVariant},
+        dialog::Dialog,
+        keyed::keyed,
+        problem::ProblemBox,
+        task::Task,
+        time,
+    },
+    data::Boxed,
+    format, rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::{Action, keys::KeyUndo};
+
+/// The dialog.
+pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
+    view! { <Dialog open=open title="Recent changes">{move || content(browser, open)}</Dialog> }.boxed()
+}
+
+fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
+    let undos = RwSignal::new(None::<Vec<KeyUndo>>);
+    let (load_task, task) = (Task::new(), Task::new());
+    load_task.run(move || async move {
+        let loaded = rpc::keys::key_undos(browser.cluster()).await?;
+        let _ = undos.try_set(Some(loaded));
+        Ok(())
+    });
+    let status = move || {
+        undos.with(|undos| match undos {
+            None => "Loading…",
+            Some(undos) if undos.is_empty() => "No keys were recently overwritten or deleted through this console.",
+            Some(_) => "Keys overwritten or deleted through this console, newest first.",
+        })
+    };
+    let on_undo = Callback::new(move |undo: KeyUndo| {
+        task.run(move || {
+            let undo = undo.clone();
+            async move {
+                let response = rpc::keys::undo_edit(browser.cluster(), undo.id).await?;
+                let _ = open.try_set(false);
+                on_undo_response(browser, &undo.key, &response);
+                Ok(())
+            }
+        });
+    });
+    let close = Callback::new(move |()| open.set(false));
+    view! {
+        <p class="muted">{move || status()}</p>
+        <ProblemBox problem=load_task.problem/>
+        <ProblemBox problem=task.problem/>
+        <ul class="undos">
+            {keyed(
+                move || undos.get().unwrap_or_default(),
+                |undo: &KeyUndo| undo.id.to_string(),
+                move |undo| undo_row(undo, task, browser.permissions.may(Action::WriteKeys, &undo.key).then_some(on_undo)),
+            )}
+        </ul>
+        <div class="form-actions"><Button label="Close" on_press=close/></div>
+    }
+    .into_any()
+}
+
+fn undo_row(undo: &KeyUndo, task: Task, on_undo: Option<Callback<KeyUndo>>) -> AnyView {
+    let description = describe_change(undo);
+    let (at, until, key) = (undo.at, undo.until, undo.key.to_string());
+    let record = undo.clone();
+    let on_undo = on_undo.map(|on_undo| {
+        let on_press = Callback::new(move |()| {
+            on_undo.try_run(record.clone());
+        });
+        view! { <Button label="Undo" variant=ButtonVariant::Bare busy=task.busy on_press=on_press/> }
+    });
+    view! {
+        <li class="undo">
+            <div>
+                <p><bdi><code>{key}</code></bdi></p>
+                <p class="muted">{description}" "{time::ago(at)}<span class="sr-only">", expires "{until.to_utc_text()}</span></p>
+            </div>
+            {on_undo}
+        </li>
+    }
+    .boxed()
+}
+
+/// `deleted by ann, 12 B`.
+fn describe_change(undo: &KeyUndo) -> String {
+    let verb = if undo.deleted { "deleted" } else { "overwritten" };
+    let size = undo.before.size.map_or_else(String::new, |size| format!(", {}", format::bytes(size.0)));
+    format!("{verb} by {}{size}", undo.actor)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+    use quorate_domain::{KeyUndoId, Timestamp, json_u64::JsonU64, keys::Key};
+
+    #[test]
+    fn describes_the_change_and_its_actor() {
+        let mut undo = KeyUndo {
+            id: KeyUndoId::from_random([1; 10]),
+            at: Timestamp(0),
+            actor: "ann".into(),
+            key: Key::raw("/a"),
+            deleted: true,
+            revision: JsonU64(7),
+            before: sample::key_meta(),
+            until: Timestamp(1),
+        };
+        assert_eq!(describe_change(&undo), "deleted by ann, 10 B");
+        (undo.deleted, undo.before.size) = (false, None);
+        assert_eq!(describe_change(&undo), "overwritten by ann");
+    }
+}

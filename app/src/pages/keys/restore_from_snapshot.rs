@@ -1,0 +1,133 @@
+//! The dialog that brings keys of an opened snapshot to a cluster. Invariant: nothing is written here: the keys become a kept file of
+//! the cluster, and the import's own pages say what it would change before anything is.
+
+use crate::{
+    components::{
+        button::{Button, ButtonVariant, link_button},
+        dialog::{Dialog, open_while_some},
+        field::Select,
+        problem::ProblemBox,
+        task::Task,
+    },
+    data::Boxed,
+    format,
+    navigate::Navigator,
+    routes, rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    ClusterId, Problem,
+    keys::Key,
+    problem::FieldError,
+    snapshots::{ExtractKeysRequest, OpenedSnapshot},
+};
+
+/// The dialog; open while `taking` says which keys: those that start so, or the one that is called so.
+pub(super) fn dialog(restoring: RwSignal<Option<(Key, bool)>>, opened: OpenedSnapshot) -> AnyView {
+    let (open, opened) = (open_while_some(restoring), StoredValue::new(opened));
+    let content = move || restoring.get().map(|(key, exact)| content(&opened.get_value(), key, exact, open));
+    view! { <Dialog open=open title="Restore to a cluster">{move || content()}</Dialog> }.boxed()
+}
+
+/// Which keys, in words.
+fn describe_selection(key: &Key, exact: bool) -> String {
+    match (exact, key.is_empty()) {
+        (true, _) => format!("The key {key}"),
+        (false, true) => "All keys in the snapshot".to_owned(),
+        (false, false) => format!("All keys with prefix {key}"),
+    }
+}
+
+/// The cluster that the snapshot is of, where its keys may be written; otherwise the first one.
+fn default_target(own_cluster: Option<&ClusterId>, targets: &[(ClusterId, String)]) -> String {
+    let target = targets.iter().find(|(id, _)| Some(id) == own_cluster).or_else(|| targets.first());
+    target.map(|(id, _)| id.to_string()).unwrap_or_default()
+}
+
+fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>) -> AnyView {
+    let (target, targets) = (RwSignal::new(String::new()), RwSignal::new(None::<Vec<(ClusterId, String)>>));
+    let (load_task, task, navigator) = (Task::new(), Task::new(), Navigator::get());
+    let own_cluster = opened.cluster.clone();
+    load_task.run(move || {
+        let own_cluster = own_cluster.clone();
+        async move {
+            let clusters = rpc::keys::copy_targets().await?;
+            let _ = target.try_set(default_target(own_cluster.as_ref(), &clusters));
+            let _ = targets.try_set(Some(clusters));
+            Ok(())
+        }
+    });
+    let explanation = format!(
+        "{} will be restored from revision {} of {}. The next page previews the changes. Nothing is written \
+         until you start the import.",
+        describe_selection(&key, exact),
+        format::count(opened.revision.unwrap_or_default().0),
+        opened.name
+    );
+    let id = opened.id.clone();
+    let submit = Callback::new(move |()| {
+        let (id, key) = (id.clone(), key.clone());
+        task.run(move || {
+            let (id, prefix) = (id.clone(), key.clone());
+            async move {
+                let no_cluster = || FieldError { field: "cluster".into(), message: "Select a cluster".into() };
+                let cluster: ClusterId =
+                    target.get_untracked().parse().map_err(|_| Problem::invalid(vec![no_cluster()]))?;
+                let file = rpc::opened_snapshots::keys_from_snapshot(
+                    id,
+                    ExtractKeysRequest { cluster: cluster.clone(), prefix, exact },
+                )
+                .await?;
+                let _ = open.try_set(false);
+                navigator.go(routes::import_stored_file(&cluster, &file.id));
+                Ok(())
+            }
+        });
+    });
+    let target_select = move || match targets.get() {
+        None => load_task.busy.get().then(|| view! { <p class="muted" aria-busy="true">"Loading…"</p> }.boxed()),
+        Some(clusters) if clusters.is_empty() => Some(no_writable_clusters()),
+        Some(clusters) => {
+            let options = clusters.into_iter().map(|(id, name)| (id.to_string(), name)).collect::<Vec<_>>();
+            Some(view! { <Select label="Cluster" name="cluster" value=target options=options error=task.field_error("cluster") hint="Clusters where you have permission to write keys."/> }.into_any())
+        }
+    };
+    let no_target = Signal::derive(move || target.with(String::is_empty));
+    let close = Callback::new(move |()| open.set(false));
+    view! {
+        <p>{explanation}</p>
+        {move || target_select()}
+        <ProblemBox problem=load_task.problem/>
+        <ProblemBox problem=task.general_error()/>
+        <div class="form-actions">
+            <Button label="Continue to import" variant=ButtonVariant::Primary busy=task.busy disabled=no_target on_press=submit/>
+            <Button label="Cancel" on_press=close/>
+        </div>
+    }
+    .into_any()
+}
+
+fn no_writable_clusters() -> AnyView {
+    view! {
+        <p>"You do not have permission to write keys in any cluster."</p>
+        {link_button(ButtonVariant::Plain, routes::FLEET, "View clusters")}
+    }
+    .into_any()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn describes_the_selection_and_preselects_the_own_cluster() {
+        assert_eq!(describe_selection(&Key::raw("/a"), true), "The key /a");
+        assert_eq!(describe_selection(&Key::raw("/a/"), false), "All keys with prefix /a/");
+        assert_eq!(describe_selection(&Key::default(), false), "All keys in the snapshot");
+        let id = |n| ClusterId::from_random([n; 10]);
+        let targets = [(id(1), "a".to_owned()), (id(2), "b".to_owned())];
+        assert_eq!(default_target(Some(&id(2)), &targets), id(2).to_string());
+        assert_eq!(default_target(Some(&id(9)), &targets), id(1).to_string(), "its own is gone");
+        assert_eq!(default_target(None, &[]), "");
+    }
+}

@@ -1,0 +1,83 @@
+//! How far somebody has come who goes through many keys, a part an answer. Invariant: pure; one press reads no more of etcd than `BUDGET`, and a
+//! part over it at most. What is looked for in them is the search's and the scan's.
+
+use crate::format;
+use quorate_domain::keys::SearchPage;
+
+/// Bytes of keys and values that one press reads: a few seconds of etcd's time.
+const READ_BUDGET: u64 = 256 << 20;
+
+/// What was gone through.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct ScanProgress {
+    keys_scanned: u64,
+    /// How many keys there are, where that is known.
+    total_keys: Option<u64>,
+    bytes_read: u64,
+    /// Of those, what was read before the last press.
+    bytes_at_resume: u64,
+}
+
+impl ScanProgress {
+    /// Somebody wants it to go on.
+    pub(super) fn resume(&mut self) {
+        self.bytes_at_resume = self.bytes_read;
+    }
+
+    /// One more answer.
+    pub(super) fn add_page(&mut self, page: &SearchPage) {
+        self.keys_scanned += page.scanned.0;
+        self.bytes_read += page.bytes_read.0;
+        self.total_keys = page.total.map(|total| total.0).or(self.total_keys);
+    }
+
+    /// Whether so much was read that somebody has to say whether to go on.
+    pub(super) fn is_budget_spent(&self) -> bool {
+        self.bytes_read - self.bytes_at_resume >= READ_BUDGET
+    }
+
+    /// `12 000 of 1 002 341 keys, 48 MiB read`.
+    pub(super) fn summary(&self) -> String {
+        let total = self
+            .total_keys
+            .map_or_else(String::new, |total| format!(" of {}", format::count(total.max(self.keys_scanned))));
+        let read =
+            if self.bytes_read > 0 { format!(", {} read", format::bytes(self.bytes_read)) } else { String::new() };
+        let keys = if (self.keys_scanned, self.total_keys) == (1, None) { "key" } else { "keys" };
+        format!("{}{total} {keys}{read}", format::count(self.keys_scanned))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::json_u64::JsonU64;
+
+    fn page(scanned: u64, read: u64, total: Option<u64>) -> SearchPage {
+        let (scanned, read, total) = (JsonU64(scanned), JsonU64(read), total.map(JsonU64));
+        SearchPage { hits: Vec::new(), next: None, scanned, bytes_read: read, total, note: String::new() }
+    }
+
+    #[test]
+    fn summary_shows_keys_scanned_and_bytes_read() {
+        let mut progress = ScanProgress::default();
+        assert_eq!(progress.summary(), "0 keys");
+        assert_eq!(ScanProgress { keys_scanned: 1, ..ScanProgress::default() }.summary(), "1 key");
+        progress.add_page(&page(10_000, 40 << 20, Some(1_002_341)));
+        progress.add_page(&page(2000, 8 << 20, None));
+        assert_eq!(progress.summary().replace('\u{202f}', " "), "12 000 of 1 002 341 keys, 48 MiB read");
+    }
+
+    #[test]
+    fn budget_is_renewed_on_each_resume() {
+        let mut progress = ScanProgress::default();
+        progress.add_page(&page(1, READ_BUDGET - 1, None));
+        assert!(!progress.is_budget_spent());
+        progress.add_page(&page(1, 1, None));
+        assert!(progress.is_budget_spent());
+        progress.resume();
+        assert!(!progress.is_budget_spent());
+        progress.add_page(&page(1000, 0, None));
+        assert!(!progress.is_budget_spent(), "what the index tells costs etcd nothing");
+    }
+}

@@ -1,0 +1,146 @@
+//! The keys of a snapshot that is open like a cluster: the same browser, and above it what is shown and for how long. Invariant: nothing
+//! can be changed here, and the page says of which moment it is.
+
+use super::{browser, browser::KeyBrowser, browser_view, location::BrowserLocation};
+use crate::{
+    components::{
+        button::{Button, ButtonVariant, link_button},
+        icon::Icon,
+        load::load,
+        problem::ProblemBox,
+        snapshot_opener::SnapshotOpener,
+        task::Task,
+        time,
+    },
+    data::{Boxed, PageData},
+    error::AppError,
+    format,
+    navigate::Navigator,
+    pages::{not_found_error, path_id, tab_title},
+    routes, rpc,
+};
+use leptos::{prelude::*, task::spawn_local};
+use leptos_router::hooks::use_location;
+use quorate_domain::{
+    Problem, SnapshotId,
+    keys::{Key, KeyPage},
+    snapshots::{OpenedSnapshot, Snapshot},
+};
+
+/// What is shown once it is open: itself, and its first keys.
+type LoadedSnapshot = (OpenedSnapshot, Result<KeyPage, Problem>);
+
+/// The page.
+#[component]
+pub(crate) fn SnapshotKeys() -> AnyView {
+    let location = use_location().search.with_untracked(|query| BrowserLocation::parse(query.trim_start_matches('?')));
+    let data = PageData::keyed(path_id(), |id| async move {
+        let id: SnapshotId = id.parse().map_err(|_| not_found_error("snapshot"))?;
+        rpc::snapshots::snapshot(id).await
+    });
+    load(data, move |snapshot| page(&snapshot, location.clone()))
+}
+
+fn page(snapshot: &Snapshot, location: BrowserLocation) -> AnyView {
+    let (opening, loaded) = (SnapshotOpener::new(snapshot.id.clone()), RwSignal::new(None::<LoadedSnapshot>));
+    let closed = RwSignal::new(false);
+    let initial_location = StoredValue::new(location);
+    let on_opened = Callback::new(move |opened: OpenedSnapshot| {
+        spawn_local(async move {
+            let Some(query) =
+                initial_location.try_with_value(|location| browser::query(Key::default(), location, None))
+            else {
+                return;
+            };
+            let first_page = rpc::keys::keys_page(opened.id.clone(), query).await.map_err(|AppError(problem)| problem);
+            let _ = closed.try_set(false);
+            opening.keep_alive(opened.clone(), Callback::new(move |()| _ = closed.try_set(true)));
+            let _ = loaded.try_set(Some((opened, first_page)));
+        });
+    });
+    opening.open_on_mount(on_opened);
+    let reopen = Callback::new(move |()| {
+        loaded.set(None);
+        opening.open(on_opened);
+    });
+    let content = move || match loaded.get() {
+        None => opening.view(on_opened),
+        Some((opened, first_page)) => {
+            let (banner, location) = (banner(&opened, closed, reopen), initial_location.get_value());
+            view! {
+                {banner}
+                {browser_view(KeyBrowser::for_snapshot(opened, location, first_page))}
+            }
+            .into_any()
+        }
+    };
+    let (title, name) = (format!("Keys in {}", snapshot.name), snapshot.name.clone());
+    let back = link_button(ButtonVariant::Plain, routes::snapshot(&snapshot.id), "Snapshot details");
+    view! {
+        {tab_title(move || title.clone())}
+        <header class="page-head">
+            <h1 class="snapshot-name">"Keys in "<bdi>{name}</bdi></h1>
+            <div class="page-actions">{back}</div>
+        </header>
+        {snapshot_summary(snapshot)}
+        {move || content()}
+    }
+    .boxed()
+}
+
+/// `of demo · taken 2 h ago · rev 19 204`.
+fn snapshot_summary(snapshot: &Snapshot) -> AnyView {
+    let cluster = match &snapshot.cluster {
+        Some(id) => view! { <a href=routes::cluster(id)>{snapshot.cluster_name.clone()}</a> }.into_any(),
+        None => snapshot.cluster_name.clone().into_any(),
+    };
+    let revision = snapshot.revision.map(|revision| format!(" · rev {}", format::count(revision.0)));
+    view! { <p class="muted snapshot-of">"Snapshot of "{cluster}" · taken "{time::ago(snapshot.at)}{revision}</p> }
+        .boxed()
+}
+
+/// What is shown and until when, or that it is not there any more.
+fn banner(opened: &OpenedSnapshot, closed: RwSignal<bool>, reopen: Callback<()>) -> AnyView {
+    let (id, snapshot) = (opened.id.clone(), opened.snapshot.clone());
+    let (task, navigator) = (Task::new(), Navigator::get());
+    let close = Callback::new(move |()| {
+        let (id, snapshot) = (id.clone(), snapshot.clone());
+        task.run(move || {
+            let (id, snapshot) = (id.clone(), snapshot.clone());
+            async move {
+                rpc::opened_snapshots::close_snapshot(id).await?;
+                navigator.go(routes::snapshot(&snapshot));
+                Ok(())
+            }
+        });
+    });
+    let content = move || {
+        if closed.get() {
+            view! {
+                <div class="note tone-risk">
+                    {Icon::Risk.view()}
+                    <div>
+                        <p class="note-title">"Snapshot closed"</p>
+                        <p>"A user closed the snapshot, or the console restarted. Reopen it to continue browsing."</p>
+                        <Button label="Reopen snapshot" on_press=reopen/>
+                    </div>
+                </div>
+            }
+            .boxed()
+        } else {
+            view! {
+                <div class="note tone-info">
+                    {Icon::Info.view()}
+                    <div>
+                        <p class="note-title">"You are viewing a snapshot, not the live cluster"</p>
+                        <p>"The keys are read-only. The snapshot closes ten minutes after you leave this page."</p>
+                        <Button label="Close snapshot" busy=task.busy on_press=close/>
+                        <ProblemBox problem=task.problem/>
+                    </div>
+                </div>
+            }
+            .boxed()
+        }
+    };
+    view! { <div role="status">{move || content()}</div> }.boxed()
+}

@@ -1,0 +1,312 @@
+//! From what a lost cluster can begin again: what is left of it, its snapshots, and any other one that somebody brings or names.
+//! Invariant: each way says what it loses, and one that is not open why; a list that is read again and again is made anew only where
+//! there are other ways in it.
+
+use super::RecoveryWizard;
+use crate::{
+    components::{
+        button::Button,
+        field::Select,
+        problem::ProblemBox,
+        radio::{RadioOption, radio_group},
+        task::Task,
+    },
+    data::{Boxed, memo},
+    format,
+    pages::backups::{UploadTarget, upload_dialog},
+    rpc,
+    session::Session,
+};
+use leptos::{prelude::*, task::spawn_local};
+use quorate_domain::{
+    Action,
+    snapshots::{RecoveryOption, RecoverySource, Snapshot, SnapshotState, Vault},
+};
+
+/// So many snapshots are in sight; older ones are looked for by whoever needs them.
+const MAX_VISIBLE_SNAPSHOTS: usize = 3;
+
+/// A way out as the value of a choice.
+pub(super) fn source_value(source: &RecoverySource) -> String {
+    match source {
+        RecoverySource::Survivor { host } => format!("survivor {host}"),
+        RecoverySource::Database { host } => format!("database {host}"),
+        RecoverySource::Snapshot { snapshot } => format!("snapshot {snapshot}"),
+    }
+}
+
+/// What a way is called.
+fn source_label(option: &RecoveryOption) -> String {
+    match option.source {
+        RecoverySource::Survivor { .. } => format!("Database and WAL of {}", option.from),
+        RecoverySource::Database { .. } => format!("Database of {} without WAL", option.from),
+        RecoverySource::Snapshot { .. } => format!("Snapshot {}", option.from),
+    }
+}
+
+/// The ways before and after a look.
+pub(super) struct OptionsUpdate<'a> {
+    pub(super) previous: Vec<RecoveryOption>,
+    pub(super) current: &'a [RecoveryOption],
+    /// One that somebody asked for.
+    pub(super) requested: Option<String>,
+}
+
+impl OptionsUpdate<'_> {
+    /// What is chosen from now on, instead of `way`: what was asked for once it is there, and what loses least of what is open where the
+    /// chosen one is not any more. None where it stays.
+    pub(super) fn next_selection(&self, source: &str) -> Option<String> {
+        let is_available = |source: &str| {
+            self.current.iter().any(|option| option.refused.is_empty() && source_value(&option.source) == source)
+        };
+        let is_new = |source: &&String| self.previous.iter().all(|option| source_value(&option.source) != **source);
+        if let Some(requested) = self.requested.as_ref().filter(is_new).filter(|requested| is_available(requested)) {
+            return Some(requested.clone());
+        }
+        let best =
+            || self.current.iter().find(|option| option.refused.is_empty()).map(|option| source_value(&option.source));
+        (!is_available(source)).then(|| best().unwrap_or_default())
+    }
+}
+
+/// A way as far as it makes the list anew.
+#[derive(Clone, Debug, PartialEq)]
+struct OptionRow {
+    value: String,
+    name: String,
+    unavailable_reason: String,
+    recommended: bool,
+}
+
+/// The lines that are in sight, and older snapshots.
+fn option_rows(options: &[RecoveryOption]) -> (Vec<OptionRow>, Vec<OptionRow>) {
+    let (mut visible, mut older, mut snapshots) = (Vec::new(), Vec::new(), 0);
+    for (index, option) in options.iter().enumerate() {
+        let recommended = index == 0 && option.refused.is_empty();
+        let row = OptionRow {
+            value: source_value(&option.source),
+            name: source_label(option),
+            unavailable_reason: option.refused.clone(),
+            recommended,
+        };
+        snapshots += usize::from(matches!(option.source, RecoverySource::Snapshot { .. }));
+        if snapshots > MAX_VISIBLE_SNAPSHOTS && matches!(option.source, RecoverySource::Snapshot { .. }) {
+            older.push(row);
+        } else {
+            visible.push(row);
+        }
+    }
+    (visible, older)
+}
+
+/// The recommended option with its data loss, followed by the other options in a collapsed section.
+pub(super) fn panel(wizard: RecoveryWizard) -> AnyView {
+    let options = wizard.select(|report| report.options.clone());
+    let rows = memo(move || options.with(|options| option_rows(options)));
+    let recovery_needed = wizard.select(|report| report.restart_advice.is_none());
+    let radio = move |row: &OptionRow| {
+        let value = row.value.clone();
+        let data_loss = memo(move || {
+            options.with(|options| {
+                options
+                    .iter()
+                    .find(|option| source_value(&option.source) == value)
+                    .map(|option| option.data_loss.clone())
+                    .unwrap_or_default()
+            })
+        });
+        let unavailable =
+            (!row.unavailable_reason.is_empty()).then(|| format!("Unavailable: {}", row.unavailable_reason));
+        let (best, is_alternative) = (row.recommended, !row.recommended);
+        let suffix = move || (best && recovery_needed.get()).then_some(" · recommended");
+        let name = view! { <bdi>{row.name.clone()}</bdi>{move || suffix()} }.into_any();
+        let note = view! {
+            <p class:muted=is_alternative>{best.then(|| view! { <strong>"Data loss: "</strong> })}{move || data_loss.get()}</p>
+            {unavailable.map(|text| view! { <p>{text}</p> })}
+        }
+        .into_any();
+        RadioOption { value: row.value.clone(), label: name, note, disabled: !row.unavailable_reason.is_empty() }
+    };
+    let recommended = move || {
+        let (visible, older) = rows.get();
+        let empty_note = visible.iter().chain(&older).all(|row| !row.unavailable_reason.is_empty()).then(|| {
+            view! { <p>"No surviving data is usable and there is no good snapshot. Upload a snapshot, or select one from another cluster."</p> }
+                .boxed()
+        });
+        let best: Vec<RadioOption> = visible.iter().filter(|row| row.recommended).map(radio).collect();
+        let best =
+            radio_group("Recommended recovery option", "way", wizard.source, best, wizard.task.field_error("way"));
+        view! { {empty_note}{best} }.into_any()
+    };
+    let alternatives = move || {
+        let (visible, older) = rows.get();
+        let older_selected = wizard.source.with_untracked(|source| older.iter().any(|row| row.value == *source));
+        let older = (!older.is_empty()).then(|| {
+            let count_label = format::plural(older.len(), "older snapshot");
+            let lines = radio_group(
+                "Older snapshots",
+                "way",
+                wizard.source,
+                older.iter().map(radio).collect(),
+                Signal::stored(None),
+            );
+            view! { <details open=older_selected><summary>{count_label}</summary>{lines}</details> }.boxed()
+        });
+        let visible: Vec<RadioOption> = visible.iter().filter(|row| !row.recommended).map(radio).collect();
+        let visible = radio_group("Alternative sources", "way", wizard.source, visible, Signal::stored(None));
+        view! { {visible}{older} }.into_any()
+    };
+    // The other options are expanded if one of them is selected, or if no option can be recommended.
+    let expanded = memo(move || {
+        let source = wizard.source.get();
+        rows.with(|(visible, _)| !visible.iter().any(|row| row.recommended && row.value == source))
+    });
+    view! {
+        <section class="panel" aria-label="Recovery source">
+            <h2>"Recovery source"</h2>
+            {move || recommended()}
+            <details open=move || expanded.get()>
+                <summary>"Other recovery options"</summary>
+                {move || alternatives()}
+                {external_sources(wizard)}
+            </details>
+            <p class="muted">"All surviving data is copied first. Only the copy is opened, in an isolated temporary etcd."</p>
+        </section>
+    }
+    .boxed()
+}
+
+/// A file that somebody brings. Its dialog stands outside of the wizard's form, which would be sent by what is typed there.
+#[derive(Clone, Copy)]
+pub(super) struct SnapshotUpload {
+    open: RwSignal<bool>,
+    vaults: RwSignal<Vec<Vault>>,
+    task: Task,
+}
+
+impl SnapshotUpload {
+    pub(super) fn new() -> Self {
+        Self { open: RwSignal::new(false), vaults: RwSignal::new(Vec::new()), task: Task::new() }
+    }
+
+    fn button(self) -> AnyView {
+        let press = Callback::new(move |()| {
+            self.task.run(move || async move {
+                let _ = self.vaults.try_set(rpc::vaults::vaults().await?);
+                let _ = self.open.try_set(true);
+                Ok(())
+            });
+        });
+        view! { <Button label="Upload a snapshot…" busy=self.task.busy on_press=press/> }.into_any()
+    }
+
+    pub(super) fn dialog(self, wizard: RecoveryWizard) -> AnyView {
+        let on_uploaded = Callback::new(move |snapshot: Snapshot| {
+            wizard.extra_snapshot.set(Some(snapshot.id));
+            wizard.refresh();
+        });
+        view! {
+            <ProblemBox problem=self.task.problem/>
+            {upload_dialog(self.open, UploadTarget::Fixed(wizard.cluster.get_value()), self.vaults, on_uploaded)}
+        }
+        .into_any()
+    }
+}
+
+/// Ways that are none of this cluster's: a file, and snapshots of others.
+fn external_sources(wizard: RecoveryWizard) -> AnyView {
+    let (candidates, value) = (RwSignal::new(Vec::new()), RwSignal::new(String::new()));
+    Effect::new(move |previous_run: Option<()>| {
+        if previous_run.is_none() {
+            spawn_local(async move {
+                let snapshots = rpc::snapshots::list_snapshots(None, Some(SnapshotState::Good), None).await;
+                let own_cluster = wizard.cluster.try_get_value();
+                let is_candidate =
+                    |snapshot: &Snapshot| snapshot.cluster != own_cluster && snapshot.unusable_reason().is_none();
+                let option = |snapshot: Snapshot| (snapshot.id.to_string(), snapshot.name);
+                let _ = candidates
+                    .try_set(snapshots.unwrap_or_default().into_iter().filter(is_candidate).map(option).collect());
+            });
+        }
+    });
+    Effect::new(move |previous: Option<String>| {
+        let id = value.get();
+        if previous.is_some_and(|previous| previous != id) {
+            wizard.extra_snapshot.set(id.parse().ok());
+            wizard.refresh();
+        }
+        id
+    });
+    let select = move || {
+        let mut options: Vec<(String, String)> = candidates.get();
+        (!options.is_empty()).then(|| {
+            options.insert(0, (String::new(), "None".to_owned()));
+            view! { <Select label="Snapshot from another or unknown cluster" name="other_snapshot" value=value options=options/> }
+        })
+    };
+    let can_upload = wizard.cluster.with_value(|id| Session::get().can_in(Some(id), Action::ManageSnapshots));
+    let upload_button = can_upload.then(|| wizard.upload.button());
+    view! {
+        {move || select()}
+        <div class="form-actions">{upload_button}</div>
+    }
+    .into_any()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::{HostId, SnapshotId};
+
+    fn host(n: u8) -> RecoverySource {
+        RecoverySource::Survivor { host: HostId::from_random([n; 10]) }
+    }
+
+    fn snapshot(n: u8) -> RecoverySource {
+        RecoverySource::Snapshot { snapshot: SnapshotId::from_random([n; 10]) }
+    }
+
+    fn recovery_option(source: RecoverySource, refused: &str) -> RecoveryOption {
+        RecoveryOption { source, from: "lab1".into(), data_loss: "nothing".into(), refused: refused.into() }
+    }
+
+    #[test]
+    fn rescue_selects_least_data_loss_and_keeps_a_valid_selection() {
+        let options = [
+            recovery_option(host(1), "a checksum is wrong"),
+            recovery_option(host(2), ""),
+            recovery_option(snapshot(3), ""),
+        ];
+        let update = |requested: Option<RecoverySource>, previous: &[RecoveryOption]| OptionsUpdate {
+            previous: previous.to_vec(),
+            current: &options,
+            requested: requested.as_ref().map(source_value),
+        };
+        assert_eq!(update(None, &[]).next_selection(""), Some(source_value(&host(2))));
+        assert_eq!(update(None, &options).next_selection(&source_value(&snapshot(3))), None, "it stays");
+        assert_eq!(
+            update(None, &options).next_selection(&source_value(&host(1))),
+            Some(source_value(&host(2))),
+            "not open any more"
+        );
+        // What was brought is chosen when it comes, and not again after somebody chose another one.
+        assert_eq!(
+            update(Some(snapshot(3)), &options[..2]).next_selection(&source_value(&host(2))),
+            Some(source_value(&snapshot(3)))
+        );
+        assert_eq!(update(Some(snapshot(3)), &options).next_selection(&source_value(&host(2))), None);
+        let no_options = OptionsUpdate { previous: Vec::new(), current: &options[..1], requested: None };
+        assert_eq!(no_options.next_selection(""), Some(String::new()));
+    }
+
+    #[test]
+    fn lists_older_snapshots_separately() {
+        let mut options = vec![recovery_option(host(1), "")];
+        options.extend((1..=5).map(|n| recovery_option(snapshot(n), "")));
+        options.push(recovery_option(host(2), "no data"));
+        let (visible, older) = option_rows(&options);
+        assert_eq!((visible.len(), older.len()), (5, 2));
+        assert!(visible[0].recommended && !visible[1].recommended && visible[4].unavailable_reason == "no data");
+        assert!(visible[0].name.contains("Database and WAL"));
+    }
+}

@@ -1,0 +1,283 @@
+//! What the wizards of restores and rescues share: which snapshot, how revisions go on, and what is lost. Invariant: each choice says what
+//! it costs before a plan is made; what cannot be typed as it should be is told at its field.
+
+use crate::{
+    components::{
+        button::{ButtonVariant, link_button},
+        empty::empty_state,
+        field::Field,
+        radio::{RadioOption, radio_group},
+        task::Task,
+        time,
+    },
+    data::{Boxed, memo},
+    format, routes,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    SnapshotId,
+    json_u64::JsonU64,
+    problem::FieldError,
+    snapshots::{RevisionBump, Snapshot},
+};
+
+/// Snapshots to choose from, at most.
+const MAX_LISTED_SNAPSHOTS: usize = 20;
+
+/// How revisions go on.
+#[derive(Clone, Copy)]
+pub(super) struct BumpFields {
+    mode: RwSignal<String>,
+    amount: RwSignal<String>,
+}
+
+impl BumpFields {
+    /// `way` is chosen: `reckoned`, `revisions` or `not`.
+    pub(super) fn new(mode: &str) -> Self {
+        Self { mode: RwSignal::new(mode.to_owned()), amount: RwSignal::new(String::new()) }
+    }
+
+    /// What was chosen.
+    ///
+    /// # Errors
+    /// The number is none that can be taken, at the field `bump`.
+    pub(super) fn bump(self) -> Result<RevisionBump, FieldError> {
+        parse_bump(&self.mode.read_untracked(), &self.amount.read_untracked())
+    }
+
+    /// The choice with its reasons.
+    pub(super) fn view(self, task: Task) -> AnyView {
+        let option = |value: &str, name: &'static str, note: &'static str| RadioOption {
+            value: value.to_owned(),
+            label: name.into_any(),
+            note: view! { <p class="muted">{note}</p> }.boxed(),
+            disabled: false,
+        };
+        let options = vec![
+            option(
+                "reckoned",
+                "Calculate automatically",
+                "Uses the highest revision that the console recorded, plus a margin, so that no revision \
+                 number is reused. Earlier revisions are marked as compacted, so watchers resynchronize. The \
+                 plan shows the amount.",
+            ),
+            option(
+                "revisions",
+                "Enter an amount",
+                "The amount must exceed the number of revisions missing from the restored data.",
+            ),
+            option(
+                "not",
+                "Do not bump",
+                "Revisions continue from the last restored revision. Restart all watchers (Kubernetes, Patroni, \
+                 caches), or they silently miss changes. Use this if there are no watchers, or for etcd before \
+                 3.5.10, which cannot bump revisions.",
+            ),
+        ];
+        let is_manual = memo(move || self.mode.with(|mode| mode == "revisions"));
+        let no_error = Signal::stored(None);
+        let error = task.field_error("bump");
+        let field = move || {
+            is_manual.get().then(|| {
+                view! { <Field label="Revisions to add" name="bump" value=self.amount error=error hint="A whole number, for example 1000000."/> }
+            })
+        };
+        let group_error = move || if is_manual.get() { None } else { error.get() };
+        view! {
+            <section class="panel" aria-label="Revision bump">
+                <h2>"Revision bump"</h2>
+                {radio_group("Revision bump", "bump_way", self.mode, options, no_error)}
+                {move || field()}
+                <p class="field-error" aria-live="polite">{move || group_error()}</p>
+            </section>
+        }
+        .boxed()
+    }
+}
+
+fn parse_bump(mode: &str, number: &str) -> Result<RevisionBump, FieldError> {
+    let invalid = |message: &str| FieldError { field: "bump".into(), message: message.into() };
+    match mode {
+        "revisions" => {
+            let digits: String = number.chars().filter(|c| !c.is_whitespace()).collect();
+            let number = digits.parse().map_err(|_| invalid("Enter a whole number of 1 or more"))?;
+            let bump = RevisionBump::Revisions { number: JsonU64(number) };
+            bump.validation_error().map_or(Ok(bump), |reason| Err(invalid(&reason)))
+        }
+        "not" => Ok(RevisionBump::Disabled),
+        _ => Ok(RevisionBump::Calculated),
+    }
+}
+
+/// Which snapshot: the good ones, newest first, and the one that the link asks for whatever it is.
+#[derive(Clone, Copy)]
+pub(super) struct SnapshotPicker {
+    snapshots: StoredValue<Vec<Snapshot>>,
+    pub(super) selected: RwSignal<String>,
+}
+
+impl SnapshotPicker {
+    /// The one that is asked for is chosen, otherwise the newest.
+    pub(super) fn new(snapshots: Vec<Snapshot>, requested: Option<Snapshot>) -> Self {
+        let snapshots = offered_snapshots(snapshots, requested.as_ref());
+        let initial = requested.or_else(|| snapshots.first().cloned());
+        let selected = initial.map(|snapshot| snapshot.id.to_string()).unwrap_or_default();
+        Self { snapshots: StoredValue::new(snapshots), selected: RwSignal::new(selected) }
+    }
+
+    /// Whether there is none.
+    pub(super) fn is_empty(self) -> bool {
+        self.snapshots.with_value(Vec::is_empty)
+    }
+
+    /// The chosen one; readers are told when it changes.
+    pub(super) fn snapshot(self) -> Option<Snapshot> {
+        self.selected.with(|selected| {
+            self.snapshots.with_value(|snapshots| snapshots.iter().find(|s| s.id.as_str() == selected).cloned())
+        })
+    }
+
+    /// Its id.
+    ///
+    /// # Errors
+    /// None is chosen, at the field `snapshot`.
+    pub(super) fn id(self) -> Result<SnapshotId, FieldError> {
+        let missing = |_| FieldError { field: "snapshot".into(), message: "Select a snapshot".into() };
+        self.selected.get_untracked().parse().map_err(missing)
+    }
+
+    /// The list.
+    pub(super) fn view(self, task: Task) -> AnyView {
+        let options = self.snapshots.with_value(|snapshots| snapshots.iter().map(snapshot_option).collect());
+        radio_group("Snapshot", "snapshot", self.selected, options, task.field_error("snapshot"))
+    }
+}
+
+/// Those that can be restored, newest first; the asked one is among them, however old or bad.
+fn offered_snapshots(snapshots: Vec<Snapshot>, requested: Option<&Snapshot>) -> Vec<Snapshot> {
+    let mut offered: Vec<Snapshot> = snapshots
+        .into_iter()
+        .filter(|snapshot| snapshot.unusable_reason().is_none())
+        .take(MAX_LISTED_SNAPSHOTS)
+        .collect();
+    if let Some(requested) = requested.filter(|requested| offered.iter().all(|existing| existing.id != requested.id)) {
+        offered.insert(0, requested.clone());
+    }
+    offered
+}
+
+fn snapshot_option(snapshot: &Snapshot) -> RadioOption {
+    let name = view! { <bdi class="snapshot-name">{snapshot.name.clone()}</bdi> }.boxed();
+    let unusable = snapshot.unusable_reason();
+    let disabled = unusable.is_some();
+    let note = view! {
+        <p class="muted">{time::ago(snapshot.at)}" · "{snapshot_summary(snapshot)}</p>
+        {unusable.map(|reason| view! { <p class="field-error">{format!("Unavailable: {reason}")}</p> })}
+    }
+    .boxed();
+    RadioOption { value: snapshot.id.to_string(), label: name, note, disabled }
+}
+
+/// `rev 19 204 · 120 keys · 18 MiB · etcd 3.5.16`, and what a person has to know.
+fn snapshot_summary(snapshot: &Snapshot) -> String {
+    let mut parts = Vec::new();
+    parts.extend(snapshot.revision.map(|revision| format!("rev {}", format::count(revision.0))));
+    parts.push(match &snapshot.content {
+        Some(content) => format::plural_grouped(content.keys.0, "key"),
+        None => "not verified yet".to_owned(),
+    });
+    parts.push(format::bytes(snapshot.bytes.0));
+    parts.extend(snapshot.version_label().map(|version| format!("etcd {version}")));
+    if snapshot.etcd_checksum_valid.is_none() {
+        parts.push("no etcd checksum".to_owned());
+    }
+    parts.join(" · ")
+}
+
+/// What everybody loses who wrote after the snapshot. `live` is the newest revision of the cluster that it goes to, if it is the
+/// snapshot's own and answers.
+pub(super) fn data_loss_message(snapshot: &Snapshot, live: Option<u64>) -> String {
+    let after = snapshot.lost_after();
+    match (snapshot.revision, live) {
+        (Some(snapshot_revision), Some(live)) if live > snapshot_revision.0 => {
+            format!(
+                "Everything written {after} is lost: {}.",
+                format::plural_grouped(live - snapshot_revision.0, "revision")
+            )
+        }
+        (Some(snapshot_revision), Some(live)) if live == snapshot_revision.0 => {
+            "Nothing was written after this snapshot. No revisions are lost.".to_owned()
+        }
+        _ => format!("Everything written {after} is lost. The number of lost revisions is unknown."),
+    }
+}
+
+/// Instead of a form, where no snapshot can be restored.
+pub(super) fn no_snapshot(cluster: Option<&quorate_domain::ClusterId>) -> AnyView {
+    let path = cluster.map_or_else(|| routes::BACKUPS.to_owned(), routes::cluster_backups);
+    let action = link_button(ButtonVariant::Primary, path, "View backups");
+    empty_state(
+        "No snapshot to restore",
+        "There is no good snapshot of this cluster. Take or upload a snapshot first.",
+        action,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+    use quorate_domain::snapshots::SnapshotState;
+
+    #[test]
+    fn bump_requires_an_amount_only_in_manual_mode() {
+        assert_eq!(parse_bump("reckoned", "x").ok(), Some(RevisionBump::Calculated));
+        assert_eq!(parse_bump("not", "").ok(), Some(RevisionBump::Disabled));
+        assert_eq!(
+            parse_bump("revisions", " 1 000 000 ").ok(),
+            Some(RevisionBump::Revisions { number: JsonU64(1_000_000) })
+        );
+        for invalid in ["", "0", "-1", "many", "99999999999999999999"] {
+            assert_eq!(parse_bump("revisions", invalid).expect_err(invalid).field, "bump");
+        }
+    }
+
+    #[test]
+    fn offers_usable_snapshots_and_the_requested_one() {
+        let id = |n| SnapshotId::from_random([n; 10]);
+        let snapshot = |n, state| Snapshot { id: id(n), state, ..sample::snapshot() };
+        let mut snapshots = vec![
+            snapshot(1, SnapshotState::Failed),
+            snapshot(2, SnapshotState::Good),
+            snapshot(3, SnapshotState::Good),
+        ];
+        snapshots.push(Snapshot { locked: true, ..snapshot(4, SnapshotState::Good) });
+        snapshots.push(Snapshot {
+            rejected_by_etcd: true,
+            problem: "etcd refused it".into(),
+            ..snapshot(5, SnapshotState::Good)
+        });
+        let ids = |snapshots: &[Snapshot]| snapshots.iter().map(|s| s.id.clone()).collect::<Vec<_>>();
+        assert_eq!(ids(&offered_snapshots(snapshots.clone(), None)), [id(2), id(3)]);
+        assert_eq!(ids(&offered_snapshots(snapshots.clone(), Some(&snapshot(3, SnapshotState::Good)))), [id(2), id(3)]);
+        assert_eq!(ids(&offered_snapshots(snapshots, Some(&snapshot(9, SnapshotState::Good)))), [id(9), id(2), id(3)]);
+    }
+
+    #[test]
+    fn counts_lost_revisions_when_known() {
+        let snapshot = Snapshot { revision: Some(JsonU64(1000)), ..sample::snapshot() };
+        assert!(data_loss_message(&snapshot, Some(1500)).ends_with("is lost: 500 revisions."));
+        assert!(data_loss_message(&snapshot, Some(1001)).ends_with("is lost: 1 revision."));
+        assert!(data_loss_message(&snapshot, Some(1000)).starts_with("Nothing"));
+        assert!(data_loss_message(&snapshot, None).ends_with("lost revisions is unknown."));
+        assert!(data_loss_message(&snapshot, Some(900)).contains("is unknown"), "another history");
+    }
+
+    #[test]
+    fn summarizes_a_snapshot() {
+        let snapshot = Snapshot { revision: Some(JsonU64(7)), ..sample::snapshot() };
+        assert_eq!(snapshot_summary(&snapshot), "rev 7 · 3 keys · 8 KiB · etcd 3.5.16");
+        let foreign = Snapshot { content: None, version: None, etcd_checksum_valid: None, ..snapshot };
+        assert_eq!(snapshot_summary(&foreign), "rev 7 · not verified yet · 8 KiB · no etcd checksum");
+    }
+}

@@ -1,0 +1,292 @@
+//! The digests of a database as it streams by: SHA-256 of all of it, and etcd's own at its end; and the revision that it shows. Invariant:
+//! pure; how the bytes are cut into chunks changes nothing; memory grows with them by eight bytes a page.
+
+use crate::error::VaultError;
+use quorate_bolt::{self as bolt, StreamMetadata, StreamScanner};
+use quorate_domain::version::Version;
+use sha2::{Digest, Sha256};
+
+/// A SHA-256, as etcd puts it behind what it streams.
+const CHECKSUM_BYTES: usize = 32;
+/// What bbolt's pages are a multiple of; etcd itself tells by it whether a digest is at the end.
+const BLOCK_BYTES: u64 = 512;
+
+/// What a file must be to become good.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ContentKind {
+    /// From etcd's Snapshot call: a whole database, with etcd's digest at its end.
+    Snapshot,
+    /// A database that somebody brought: whole; etcd's digest must be right if it has one. A copied `member/snap/db` has none.
+    Database,
+    /// Anything.
+    Other,
+}
+
+/// What a stream was.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamSummary {
+    /// Bytes, with etcd's digest.
+    pub bytes: u64,
+    /// SHA-256 of all of them in hex.
+    pub sha256: String,
+    /// Whether etcd's own digest was there and right; none if it is missing.
+    pub etcd_checksum_valid: Option<bool>,
+    /// The revision it shows; none of what is no database.
+    pub revision: Option<u64>,
+    /// The line of etcd that it is of, as its first release: `3.6.0`. None where it does not say.
+    pub storage_version: Option<Version>,
+    /// The alarms that a database records; none if they could not be read.
+    pub alarms: Option<Vec<String>>,
+}
+
+impl StreamSummary {
+    /// Nothing but the content that the file `name` had.
+    pub(crate) fn verify_sha256(&self, name: &str, sha256: &str) -> Result<(), VaultError> {
+        if self.sha256.eq_ignore_ascii_case(sha256) {
+            return Ok(());
+        }
+        let reason = "SHA-256 checksum mismatch: the file changed after it was stored; use another snapshot and check the \
+         disk or object store";
+        Err(VaultError::Corrupt { name: name.to_owned(), reason: reason.into() })
+    }
+}
+
+/// Why a stream is not what it must be.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidDatabase {
+    /// Nothing came.
+    #[error("the file is empty; take or upload the snapshot again")]
+    Empty,
+    /// It does not begin as a database does.
+    #[error(
+        "the file is not an etcd database; upload the file from `etcdctl snapshot save`, or `member/snap/db` \
+         from a stopped member"
+    )]
+    NotADatabase,
+    /// Its end is missing.
+    #[error("the file is truncated: it has {actual} of at least {needed} bytes; take or upload the snapshot again")]
+    Truncated {
+        /// Bytes that came.
+        actual: u64,
+        /// Bytes by the database's own first pages.
+        needed: u64,
+    },
+    /// Its length is none that a database has.
+    #[error(
+        "invalid database size of {actual} bytes: the file is truncated or has extra data; take or upload the \
+         snapshot again"
+    )]
+    InvalidLength {
+        /// Bytes that came.
+        actual: u64,
+    },
+    /// etcd's digest at its end is not that of what is before it.
+    #[error(
+        "SHA-256 checksum mismatch: the content does not match the checksum that etcd appended; take or upload \
+         the snapshot again"
+    )]
+    ChecksumMismatch,
+    /// etcd's digest did not come.
+    #[error("the snapshot is incomplete: etcd's trailing SHA-256 checksum is missing; take the snapshot again")]
+    MissingChecksum,
+}
+
+impl InvalidDatabase {
+    /// As the reason why the file `name` cannot be used.
+    pub(crate) fn for_file(&self, name: &str) -> VaultError {
+        VaultError::Corrupt { name: name.to_owned(), reason: self.to_string() }
+    }
+}
+
+/// Feed it the chunks in order, then `finish`.
+#[derive(Clone)]
+pub struct StreamVerifier {
+    kind: ContentKind,
+    bytes: u64,
+    /// Of all bytes but those in `tail`.
+    hash: Sha256,
+    /// The last bytes, which may be etcd's digest.
+    tail: Vec<u8>,
+    head: Vec<u8>,
+    pages: StreamScanner,
+}
+
+impl StreamVerifier {
+    /// Of a stream of which nothing came yet.
+    pub fn new(kind: ContentKind) -> Self {
+        Self {
+            kind,
+            bytes: 0,
+            hash: Sha256::new(),
+            tail: Vec::with_capacity(2 * CHECKSUM_BYTES),
+            head: Vec::new(),
+            pages: StreamScanner::default(),
+        }
+    }
+
+    /// The next chunk.
+    pub fn update(&mut self, chunk: &[u8]) {
+        self.bytes += chunk.len() as u64;
+        if self.kind != ContentKind::Other && self.head.len() < bolt::HEAD_BYTES {
+            let missing = (bolt::HEAD_BYTES - self.head.len()).min(chunk.len());
+            self.head.extend(chunk.iter().take(missing));
+        }
+        if self.kind != ContentKind::Other {
+            self.pages.update(chunk);
+        }
+        let (body, end) = chunk.split_at(chunk.len().saturating_sub(CHECKSUM_BYTES));
+        if !body.is_empty() {
+            self.hash.update(&self.tail);
+            self.tail.clear();
+            self.hash.update(body);
+        }
+        self.tail.extend_from_slice(end);
+        let excess = self.tail.len().saturating_sub(CHECKSUM_BYTES);
+        self.hash.update(self.tail.drain(..excess).as_slice());
+    }
+
+    /// Bytes so far.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// What the whole stream was.
+    ///
+    /// # Errors
+    /// When it is not what its shape demands.
+    pub fn finish(mut self) -> Result<StreamSummary, InvalidDatabase> {
+        let etcd_checksum_valid = match self.kind {
+            ContentKind::Other => None,
+            ContentKind::Snapshot => Some(self.verify_etcd_checksum()?.ok_or(InvalidDatabase::MissingChecksum)?),
+            ContentKind::Database => self.verify_etcd_checksum()?,
+        };
+        self.hash.update(&self.tail);
+        let (bytes, sha256) = (self.bytes, hex::encode(self.hash.finalize()));
+        let StreamMetadata { revision, etcd_version: storage_version, alarms } = self.pages.finish();
+        let storage_version = storage_version.map(|(major, minor)| Version::new(major, minor, 0));
+        Ok(StreamSummary {
+            bytes,
+            sha256,
+            etcd_checksum_valid,
+            revision,
+            storage_version,
+            alarms: alarms.map(bolt::Alarms::names),
+        })
+    }
+
+    /// Whether etcd's digest is there and right; none if it is missing.
+    fn verify_etcd_checksum(&self) -> Result<Option<bool>, InvalidDatabase> {
+        if self.bytes == 0 {
+            return Err(InvalidDatabase::Empty);
+        }
+        let needed = bolt::min_file_size(&self.head).ok_or(InvalidDatabase::NotADatabase)?;
+        let has_checksum = self.bytes % BLOCK_BYTES == CHECKSUM_BYTES as u64;
+        let actual = if has_checksum { self.bytes - CHECKSUM_BYTES as u64 } else { self.bytes };
+        if actual < needed {
+            return Err(InvalidDatabase::Truncated { actual, needed });
+        }
+        if !has_checksum {
+            return if self.bytes.is_multiple_of(BLOCK_BYTES) {
+                Ok(None)
+            } else {
+                Err(InvalidDatabase::InvalidLength { actual })
+            };
+        }
+        let matches = self.hash.clone().finalize().as_slice() == self.tail.as_slice();
+        if matches { Ok(Some(true)) } else { Err(InvalidDatabase::ChecksumMismatch) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn summarize(kind: ContentKind, bytes: &[u8], chunk: usize) -> Result<StreamSummary, InvalidDatabase> {
+        let mut verifier = StreamVerifier::new(kind);
+        bytes.chunks(chunk.max(1)).for_each(|chunk| verifier.update(chunk));
+        verifier.finish()
+    }
+
+    fn database_with_checksum(pages: u64) -> Vec<u8> {
+        let mut bytes = bolt::sample_database(pages);
+        bytes.extend(Sha256::digest(&bytes));
+        bytes
+    }
+
+    #[test]
+    fn detects_the_trailing_etcd_checksum() {
+        let (plain, snapshot) = (bolt::sample_database(3), database_with_checksum(3));
+        let sha256 = |bytes: &[u8]| hex::encode(Sha256::digest(bytes));
+        let expected = StreamSummary {
+            bytes: 3 * 4096 + 32,
+            sha256: sha256(&snapshot),
+            etcd_checksum_valid: Some(true),
+            revision: None,
+            storage_version: None,
+            alarms: None,
+        };
+        assert_eq!(summarize(ContentKind::Snapshot, &snapshot, 1000), Ok(expected.clone()));
+        assert_eq!(summarize(ContentKind::Database, &snapshot, 1000), Ok(expected));
+        let copied = StreamSummary {
+            bytes: 3 * 4096,
+            sha256: sha256(&plain),
+            etcd_checksum_valid: None,
+            revision: None,
+            storage_version: None,
+            alarms: None,
+        };
+        assert_eq!(summarize(ContentKind::Database, &plain, 1000), Ok(copied));
+        assert_eq!(summarize(ContentKind::Snapshot, &plain, 1000), Err(InvalidDatabase::MissingChecksum));
+    }
+
+    #[test]
+    fn reports_each_kind_of_invalid_database() {
+        assert_eq!(summarize(ContentKind::Database, &[], 1), Err(InvalidDatabase::Empty));
+        assert_eq!(summarize(ContentKind::Database, b"hello", 1), Err(InvalidDatabase::NotADatabase));
+        let mut bytes = database_with_checksum(4);
+        let truncated = InvalidDatabase::Truncated { actual: 2 * 4096, needed: 4 * 4096 };
+        assert_eq!(summarize(ContentKind::Database, &bytes[..2 * 4096], 700), Err(truncated));
+        assert_eq!(
+            summarize(ContentKind::Database, &bytes[..4 * 4096 + 31], 700),
+            Err(InvalidDatabase::InvalidLength { actual: 4 * 4096 + 31 })
+        );
+        bytes[3 * 4096 + 5] ^= 4;
+        assert_eq!(summarize(ContentKind::Database, &bytes, 700), Err(InvalidDatabase::ChecksumMismatch));
+        assert!(summarize(ContentKind::Other, &[], 1).is_ok_and(|summary| summary.bytes == 0));
+    }
+
+    proptest! {
+        #[test]
+        fn chunk_boundaries_do_not_affect_the_digest(
+            bytes in proptest::collection::vec(any::<u8>(), 0..2000), cuts in proptest::collection::vec(0_usize..90, 0..40),
+        ) {
+            let mut verifier = StreamVerifier::new(ContentKind::Other);
+            let mut rest = bytes.as_slice();
+            for cut in cuts {
+                let (chunk, after) = rest.split_at(cut.min(rest.len()));
+                verifier.update(chunk);
+                rest = after;
+            }
+            verifier.update(rest);
+            let summary = verifier.finish().expect("anything is well");
+            prop_assert_eq!(summary.bytes, bytes.len() as u64);
+            prop_assert_eq!(summary.sha256, hex::encode(Sha256::digest(&bytes)));
+        }
+
+        #[test]
+        fn snapshot_verifies_in_any_chunks_and_fails_with_a_flipped_bit(
+            chunk in 1_usize..9000, index in 0_usize..(2 * 4096 + 32), bit in 0_u8..8,
+        ) {
+            let mut bytes = database_with_checksum(2);
+            prop_assert!(summarize(ContentKind::Snapshot, &bytes, chunk).is_ok());
+            bytes[index] ^= 1 << bit;
+            prop_assert!(summarize(ContentKind::Snapshot, &bytes, chunk).is_err());
+        }
+
+        #[test]
+        fn truncated_database_is_always_rejected(len in 0_usize..(3 * 4096)) {
+            prop_assert!(summarize(ContentKind::Database, &database_with_checksum(3)[..len], 4000).is_err());
+        }
+    }
+}

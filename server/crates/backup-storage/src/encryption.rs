@@ -1,0 +1,133 @@
+//! age around what goes into a vault and comes out of it. Invariant: X25519 recipients and identities only, so that every age tool
+//! opens it with one line of text; an identity is held as parsed and never printed.
+
+use crate::{error::VaultError, sink::Sink, vault::ByteStream};
+use age::{
+    DecryptError, Decryptor, Encryptor,
+    stream::StreamWriter,
+    x25519::{Identity, Recipient},
+};
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, future::ready, stream};
+use secrecy::{ExposeSecret, SecretString};
+use std::io::{self, ErrorKind, Write};
+use tokio_util::{compat::FuturesAsyncReadCompatExt, io::ReaderStream};
+
+/// What every file that age encrypted begins with.
+const MAGIC: &[u8] = b"age-encryption.org/v1\n";
+/// age seals 64 KiB at a time.
+const CHUNK_BYTES: usize = 64 * 1024;
+const TRUNCATED: &str = "the file is truncated and cannot be decrypted";
+
+/// A recipient from its text.
+///
+/// # Errors
+/// When it is none.
+pub(crate) fn parse_recipient(text: &str) -> Result<Recipient, VaultError> {
+    text.trim().parse().map_err(|_| VaultError::Setting {
+        field: "recipient",
+        message: "Invalid age recipient; enter the public key from `age-keygen`, which starts with age1".into(),
+    })
+}
+
+/// An identity from its text. Comments and empty lines, as `age-keygen` writes them, are passed over.
+///
+/// # Errors
+/// When it is none.
+pub(crate) fn parse_identity(text: &SecretString) -> Result<Identity, VaultError> {
+    let line = text.expose_secret().lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
+    line.and_then(|line| line.parse().ok()).ok_or_else(|| VaultError::Setting {
+        field: "identity",
+        message: "Invalid age identity; enter the secret key from `age-keygen`, which starts with AGE-SECRET-KEY-1"
+            .into(),
+    })
+}
+
+/// The recipient of what an identity decrypts, as text.
+///
+/// # Errors
+/// When the text is no identity.
+pub fn recipient_of(text: &SecretString) -> Result<String, VaultError> {
+    Ok(parse_identity(text)?.to_public().to_string())
+}
+
+/// Writes into a sink, encrypted or as it is.
+pub(crate) enum EncryptingWriter {
+    Plain(Box<dyn Sink>),
+    Age(StreamWriter<Box<dyn Sink>>),
+}
+
+impl EncryptingWriter {
+    /// Around `sink`; encrypted where there is a recipient.
+    pub(crate) fn new(sink: Box<dyn Sink>, recipient: Option<&Recipient>) -> io::Result<Self> {
+        let Some(recipient) = recipient else { return Ok(Self::Plain(sink)) };
+        let encryptor =
+            Encryptor::with_recipients(std::iter::once(recipient as &dyn age::Recipient)).map_err(io::Error::other)?;
+        Ok(Self::Age(encryptor.wrap_output(sink)?))
+    }
+
+    pub(crate) fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match self {
+            Self::Plain(sink) => sink.write_all(bytes),
+            Self::Age(writer) => writer.write_all(bytes),
+        }
+    }
+
+    /// Writes what ends the encryption, and hands the sink back.
+    pub(crate) fn finish(self) -> io::Result<Box<dyn Sink>> {
+        match self {
+            Self::Plain(sink) => Ok(sink),
+            Self::Age(writer) => writer.finish(),
+        }
+    }
+}
+
+/// Decrypts `bytes`, which are those of the file `name`.
+///
+/// # Errors
+/// When it is for another recipient, or damaged in its head; damage further on is an item of the stream.
+pub(crate) async fn decrypt(name: &str, identity: &Identity, bytes: ByteStream) -> Result<ByteStream, VaultError> {
+    let owned_name = name.to_owned();
+    let to_error = move |error: io::Error| match crate::error::wrapped_vault_error(&error) {
+        Some(vault_error) => vault_error,
+        None => VaultError::Corrupt { name: owned_name.clone(), reason: corruption_reason(&error).into() },
+    };
+    let input = check_magic(name, bytes).await?.map_err(io::Error::other).into_async_read();
+    let decryptor = Decryptor::new_async_buffered(input).await.map_err(|error| match error {
+        DecryptError::Io(error) => to_error(error),
+        _ => VaultError::Corrupt { name: name.to_owned(), reason: "the file has no valid age header".into() },
+    })?;
+    let reader =
+        decryptor.decrypt_async(std::iter::once(identity as &dyn age::Identity)).map_err(|error| match error {
+            DecryptError::NoMatchingKeys => VaultError::WrongIdentity { name: name.to_owned() },
+            DecryptError::Io(error) => to_error(error),
+            _ => VaultError::Corrupt {
+                name: name.to_owned(),
+                reason: "the age header was modified after encryption".into(),
+            },
+        })?;
+    let plain = ReaderStream::with_capacity(reader.compat(), CHUNK_BYTES).map_err(to_error);
+    // A reader that failed once is not asked again.
+    Ok(stream::try_unfold(plain, async |mut plain| Ok(plain.try_next().await?.map(|bytes| (bytes, plain)))).boxed())
+}
+
+/// age looks for the end of a line however far it is: what is none of its files must not reach it.
+async fn check_magic(name: &str, mut bytes: ByteStream) -> Result<ByteStream, VaultError> {
+    let mut head = Vec::new();
+    while head.len() < MAGIC.len() {
+        let Some(chunk) = bytes.try_next().await? else { break };
+        head.extend_from_slice(&chunk);
+    }
+    if head.starts_with(MAGIC) {
+        return Ok(stream::once(ready(Ok(Bytes::from(head)))).chain(bytes).boxed());
+    }
+    let message = if MAGIC.starts_with(&head) { TRUNCATED } else { "the file has no valid age header" };
+    Err(VaultError::Corrupt { name: name.to_owned(), reason: message.into() })
+}
+
+fn corruption_reason(error: &io::Error) -> &'static str {
+    match error.kind() {
+        ErrorKind::UnexpectedEof => TRUNCATED,
+        _ => "the file was modified or truncated after encryption",
+    }
+}

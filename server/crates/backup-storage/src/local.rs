@@ -1,0 +1,333 @@
+//! A vault in a folder of the console's machine. Invariant: the folder is 0700 and its files 0600, because a snapshot holds every
+//! secret of its cluster; a file gets its name by a rename after it is on the disk, and the folder is synced after that.
+//!
+//! `object_store` has a local store too, but none that syncs, or sets modes.
+
+use crate::{
+    error::{VaultError, wrapped_vault_error},
+    names::{PART_SUFFIX, PROBE_PREFIX},
+    sink::Sink,
+    vault::ByteStream,
+};
+use bytes::Bytes;
+use futures::{StreamExt, TryFutureExt, stream};
+use std::{
+    fs::{self, DirBuilder, File, OpenOptions},
+    io::{self, ErrorKind, Write},
+    ops::Range,
+    os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    sync::{Arc, mpsc},
+    thread,
+};
+use tokio::task::spawn_blocking;
+
+/// The disk is told to write so many bytes while more come, so that the last sync is short.
+const FLUSH_BYTES: u64 = 32 * 1024 * 1024;
+/// Read at once; two such are read ahead of whoever takes them.
+const READ_CHUNK_BYTES: u64 = 512 * 1024;
+/// Left free besides what is expected, and while it is written: manifests, and the database of a console on the same disk.
+const RESERVED_BYTES: u64 = 32 * 1024 * 1024;
+
+/// What a local vault's disk has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// Bytes that the console may still write.
+    pub free: u64,
+    /// Bytes in all.
+    pub total: u64,
+}
+
+/// The folder. Its methods block.
+#[derive(Clone, Debug)]
+pub(crate) struct LocalDir(pub(crate) Arc<Path>);
+
+impl LocalDir {
+    fn path_of(&self, name: &str) -> PathBuf {
+        self.0.join(name)
+    }
+
+    /// Makes the folder if it is missing, and demands that nobody else may look into it.
+    pub(crate) fn prepare(&self) -> Result<(), VaultError> {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.0)
+            .map_err(|error| VaultError::from_io(&self.0, "create the directory", &error))?;
+        self.check_private()
+    }
+
+    fn check_private(&self) -> Result<(), VaultError> {
+        let meta =
+            fs::metadata(&self.0).map_err(|error| VaultError::from_io(&self.0, "access the directory", &error))?;
+        let path = self.0.display();
+        if !meta.is_dir() {
+            return Err(VaultError::Setting {
+                field: "directory",
+                message: format!("{path} is not a directory; enter another path"),
+            });
+        }
+        if meta.mode() & 0o077 != 0 {
+            let message = format!(
+                "{path} is accessible to other users, and snapshots contain all of a cluster's secrets; run \
+                 `chmod 700 {path}` or enter a directory that does not exist yet"
+            );
+            return Err(VaultError::Setting { field: "directory", message });
+        }
+        Ok(())
+    }
+
+    pub(crate) fn disk_space(&self) -> Result<DiskSpace, VaultError> {
+        let stat = nix::sys::statvfs::statvfs(&*self.0)
+            .map_err(|errno| VaultError::from_io(&self.0, "check the free space", &errno.into()))?;
+        let to_bytes = |blocks: u64| stat.fragment_size().saturating_mul(blocks);
+        Ok(DiskSpace { free: to_bytes(stat.blocks_available()), total: to_bytes(stat.blocks()) })
+    }
+
+    /// A sink for a file that is not there yet.
+    pub(crate) fn create(&self, name: &str, expected: Option<u64>) -> Result<Box<dyn Sink>, VaultError> {
+        self.check_private()?;
+        if let Some(expected) = expected {
+            let free = self.disk_space()?.free;
+            if free < expected.saturating_add(RESERVED_BYTES) {
+                let detail = format!("{free} bytes free, about {expected} bytes needed for the snapshot");
+                return Err(VaultError::Full { location: self.0.display().to_string(), detail });
+            }
+        }
+        let sink = Box::new(PartialFile::new(self, name)?);
+        // Not before: whoever wrote under this name a moment ago is through only now.
+        if sink.path.exists() { Err(VaultError::AlreadyExists { name: name.to_owned() }) } else { Ok(sink) }
+    }
+
+    /// A sink for a file anywhere on the console's machine, in the place of what is there.
+    pub(crate) fn sink_at(path: &Path) -> Result<Box<dyn Sink>, VaultError> {
+        let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else {
+            return Err(VaultError::Local { path: path.display().to_string(), message: "not a file path".into() });
+        };
+        Ok(Box::new(PartialFile::replacing(&Self(dir.into()), &name.to_string_lossy())?))
+    }
+
+    /// Writes a small file whole, in the place of one that is there.
+    pub(crate) fn replace(&self, name: &str, bytes: &[u8]) -> Result<(), VaultError> {
+        let mut sink = PartialFile::replacing(self, name)?;
+        sink.write_all(bytes).map_err(|error| wrapped_vault_error(&error).unwrap_or_else(|| sink.error(&error)))?;
+        Box::new(sink).commit().map(drop)
+    }
+
+    pub(crate) fn size(&self, name: &str) -> Result<u64, VaultError> {
+        fs::metadata(self.path_of(name)).map(|meta| meta.len()).map_err(|error| self.read_error(name, &error))
+    }
+
+    fn read_error(&self, name: &str, error: &io::Error) -> VaultError {
+        match error.kind() {
+            // A folder that is gone is another matter: its disk is not mounted.
+            ErrorKind::NotFound if self.0.is_dir() => VaultError::NotFound { name: name.to_owned() },
+            ErrorKind::NotFound => VaultError::from_io(&self.0, "read", error),
+            _ => VaultError::from_io(&self.path_of(name), "read", error),
+        }
+    }
+
+    pub(crate) fn open(&self, name: &str) -> Result<(Arc<File>, u64), VaultError> {
+        let file = File::open(self.path_of(name)).map_err(|error| self.read_error(name, &error))?;
+        let bytes = file.metadata().map_err(|error| self.read_error(name, &error))?.len();
+        Ok((Arc::new(file), bytes))
+    }
+
+    pub(crate) fn read_all(&self, name: &str) -> Result<Vec<u8>, VaultError> {
+        fs::read(self.path_of(name)).map_err(|error| self.read_error(name, &error))
+    }
+
+    /// Names and lengths of all that is there; also of what is being written.
+    pub(crate) fn list(&self) -> Result<Vec<(String, u64)>, VaultError> {
+        let to_error = |error: io::Error| VaultError::from_io(&self.0, "list the directory", &error);
+        let mut files = Vec::new();
+        for entry in fs::read_dir(&self.0).map_err(to_error)? {
+            let entry = entry.map_err(to_error)?;
+            // What is removed while it is listed is not there.
+            let Ok(meta) = entry.metadata() else { continue };
+            if let (true, Ok(name)) = (meta.is_file(), entry.file_name().into_string()) {
+                files.push((name, meta.len()));
+            }
+        }
+        Ok(files)
+    }
+
+    pub(crate) fn delete(&self, name: &str) -> Result<(), VaultError> {
+        remove_if_exists(&self.path_of(name))?;
+        self.sync()
+    }
+
+    fn sync(&self) -> Result<(), VaultError> {
+        let synced = File::open(&self.0).and_then(|dir| dir.sync_all());
+        synced.map_err(|error| VaultError::from_io(&self.0, "sync the directory", &error))
+    }
+
+    /// Removes what a killed console left; the names of that.
+    pub(crate) fn clean_up(&self) -> Result<Vec<String>, VaultError> {
+        let leftovers = self.list()?.into_iter().map(|(name, _)| name);
+        let leftovers: Vec<String> =
+            leftovers.filter(|name| name.ends_with(PART_SUFFIX) || name.starts_with(PROBE_PREFIX)).collect();
+        leftovers.iter().try_for_each(|name| remove_if_exists(&self.path_of(name)))?;
+        Ok(leftovers)
+    }
+}
+
+/// Removes a file; well if it is not there.
+pub(crate) fn remove_if_exists(path: &Path) -> Result<(), VaultError> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(VaultError::from_io(path, "delete", &error)),
+        _ => Ok(()),
+    }
+}
+
+/// The memory of a chunk, which goes back to its reader when the chunk is done with. Fresh memory takes a page fault for every 4 KiB,
+/// which costs more than reading and sending them.
+struct PooledBuffer {
+    bytes: Vec<u8>,
+    pool: mpsc::Sender<Vec<u8>>,
+}
+
+impl AsRef<[u8]> for PooledBuffer {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for PooledBuffer {
+    fn drop(&mut self) {
+        // Fails only when nothing more is read.
+        let _ = self.pool.send(std::mem::take(&mut self.bytes));
+    }
+}
+
+/// The bytes of `range`, two chunks ahead of whoever takes them; no thread is held while nobody does.
+pub(crate) fn chunks(file: Arc<File>, name: &str, range: Range<u64>) -> ByteStream {
+    let name = name.to_owned();
+    let starts = stream::iter((range.start..range.end).step_by(READ_CHUNK_BYTES as usize));
+    let (pool, returned) = mpsc::channel();
+    let chunks = starts.map(move |start| {
+        let (file, name, end) = (Arc::clone(&file), name.clone(), range.end.min(start + READ_CHUNK_BYTES));
+        let mut chunk = PooledBuffer { bytes: returned.try_recv().unwrap_or_default(), pool: pool.clone() };
+        spawn_blocking(move || {
+            chunk.bytes.resize(usize::try_from(end - start).unwrap_or_default(), 0);
+            file.read_exact_at(&mut chunk.bytes, start).map(|()| Bytes::from_owner(chunk)).map_err(|error| match error
+                .kind()
+            {
+                ErrorKind::UnexpectedEof => {
+                    VaultError::Corrupt { name, reason: "the file was truncated while it was being read".into() }
+                }
+                _ => VaultError::from_io(Path::new(&name), "read", &error),
+            })
+        })
+        .unwrap_or_else(|_| Err(VaultError::Source { message: "the console is shutting down".into() }))
+    });
+    chunks.buffered(2).boxed()
+}
+
+/// A file without its name yet.
+struct PartialFile {
+    file: File,
+    part_path: PathBuf,
+    path: PathBuf,
+    bytes: u64,
+    /// Up to where the disk was told to write.
+    flushed_bytes: u64,
+    flushing: Option<thread::JoinHandle<io::Result<()>>>,
+    committed: bool,
+}
+
+impl PartialFile {
+    fn new(dir: &LocalDir, name: &str) -> Result<Self, VaultError> {
+        let (path, part_path) = (dir.path_of(name), dir.path_of(&format!("{name}{PART_SUFFIX}")));
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&part_path);
+        let file = file.map_err(|error| match error.kind() {
+            ErrorKind::AlreadyExists => VaultError::AlreadyExists { name: name.to_owned() },
+            _ => VaultError::from_io(&part_path, "write", &error),
+        })?;
+        Ok(Self { file, part_path, path, bytes: 0, flushed_bytes: 0, flushing: None, committed: false })
+    }
+
+    /// For what one writer at a time writes again and again: what a killed console left is no hindrance.
+    fn replacing(dir: &LocalDir, name: &str) -> Result<Self, VaultError> {
+        remove_if_exists(&dir.path_of(&format!("{name}{PART_SUFFIX}")))?;
+        Self::new(dir, name)
+    }
+
+    fn error(&self, error: &io::Error) -> VaultError {
+        VaultError::from_io(&self.part_path, "write", error)
+    }
+
+    /// Lets the disk begin with what came, unless it still has to do with what came before. What others wrote meanwhile counts too:
+    /// to the last byte, the disk is not this file's.
+    fn flush_in_background(&mut self) -> io::Result<()> {
+        if self.bytes - self.flushed_bytes < FLUSH_BYTES
+            || self.flushing.as_ref().is_some_and(|flushing| !flushing.is_finished())
+        {
+            return Ok(());
+        }
+        self.wait_for_flush()?;
+        let dir = LocalDir(self.part_path.parent().unwrap_or(Path::new("/")).into());
+        let free = dir.disk_space().map_err(io::Error::other)?.free;
+        if free < RESERVED_BYTES {
+            let detail = format!("{free} bytes free after writing {} bytes", self.bytes);
+            return Err(io::Error::other(VaultError::Full { location: dir.0.display().to_string(), detail }));
+        }
+        let file = self.file.try_clone()?;
+        self.flushing = Some(thread::Builder::new().name("vault-flush".into()).spawn(move || file.sync_data())?);
+        self.flushed_bytes = self.bytes;
+        Ok(())
+    }
+
+    /// The kernel tells a failed write-back once: what a flush saw must not be lost.
+    fn wait_for_flush(&mut self) -> io::Result<()> {
+        let Some(flushing) = self.flushing.take() else { return Ok(()) };
+        flushing.join().unwrap_or_else(|_| Err(io::Error::other("the flush thread failed")))
+    }
+
+    fn sync_and_rename(&mut self) -> io::Result<()> {
+        self.wait_for_flush()?;
+        self.file.sync_all()?;
+        fs::rename(&self.part_path, &self.path)?;
+        self.committed = true;
+        Ok(())
+    }
+}
+
+impl Write for PartialFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.file.write(bytes).and_then(|written| {
+            self.bytes += written as u64;
+            self.flush_in_background().map(|()| written)
+        });
+        written.map_err(|error| match error.kind() {
+            ErrorKind::Interrupted => error,
+            _ if wrapped_vault_error(&error).is_some() => error,
+            _ => io::Error::other(self.error(&error)),
+        })
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Sink for PartialFile {
+    fn commit(mut self: Box<Self>) -> Result<u64, VaultError> {
+        self.sync_and_rename().map_err(|error| self.error(&error))?;
+        let dir = self.path.parent().unwrap_or(Path::new("/"));
+        // What may be gone after a power cut is not good.
+        LocalDir(dir.into()).sync().inspect_err(|_| drop(remove_if_exists(&self.path)))?;
+        Ok(self.bytes)
+    }
+}
+
+impl Drop for PartialFile {
+    fn drop(&mut self) {
+        let _ = self.wait_for_flush();
+        if !self.committed
+            && let Err(error) = remove_if_exists(&self.part_path)
+        {
+            tracing::warn!(%error, "cannot remove an incomplete file from backup storage");
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! A vault in a bucket. Invariant: a snapshot is a multipart upload, so nothing is visible before `complete`, and every way out but
+//! that aborts it; what the store got is proven by the SHA-256 in each part's signature. The store is never asked without bounds.
+
+mod chain;
+mod classify;
+mod upload;
+
+pub use chain::AwsChain;
+
+use crate::{
+    error::VaultError,
+    sink::Sink,
+    vault::{ByteStream, VaultSecrets},
+};
+use classify::{RequestContext, classify};
+use futures::{StreamExt, TryStreamExt};
+use object_store::{
+    BackoffConfig, Certificate, ClientOptions, Error, GetOptions, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig,
+    StaticCredentialProvider,
+    aws::{AmazonS3, AmazonS3Builder, AwsCredential, AwsCredentialProvider, Checksum},
+    path::Path,
+};
+use quorate_domain::snapshots::S3Credentials;
+use rustls::pki_types::{CertificateDer, pem::PemObject};
+use secrecy::ExposeSecret;
+use std::{ops::Range, sync::Arc, time::Duration};
+
+/// How the bucket is reached.
+pub(crate) struct Settings<'a> {
+    pub(crate) endpoint: &'a str,
+    pub(crate) region: &'a str,
+    pub(crate) bucket: &'a str,
+    pub(crate) prefix: &'a str,
+    pub(crate) credentials: S3Credentials,
+    pub(crate) provider: AwsCredentialProvider,
+    pub(crate) ca_certificate: &'a str,
+    pub(crate) checksums: bool,
+}
+
+/// The bucket. Its client would print the secret, so this prints none of it.
+#[derive(Clone)]
+pub(crate) struct Bucket {
+    store: Arc<AmazonS3>,
+    /// The same with little patience, for somebody who waits before a form.
+    fail_fast_store: Arc<AmazonS3>,
+    endpoint: Arc<str>,
+    location: Arc<str>,
+    bucket: Arc<str>,
+    prefix: Path,
+    credentials: S3Credentials,
+}
+
+impl std::fmt::Debug for Bucket {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.location)
+    }
+}
+
+impl Bucket {
+    /// Makes the clients; asks nothing yet.
+    pub(crate) fn new(settings: &Settings<'_>) -> Result<Self, VaultError> {
+        // reqwest comes without a provider of its own; whoever installed one before installed this one.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let endpoint = settings.endpoint;
+        let endpoint_label = if endpoint.is_empty() { "AWS" } else { endpoint };
+        Ok(Self {
+            store: Arc::new(client(settings, endpoint, 5, Duration::from_secs(60))?),
+            fail_fast_store: Arc::new(client(settings, endpoint, 1, Duration::from_secs(3))?),
+            endpoint: endpoint_label.into(),
+            location: format!("The bucket {} at {endpoint_label}", settings.bucket).into(),
+            bucket: settings.bucket.into(),
+            prefix: Path::from(settings.prefix.trim_matches('/')),
+            credentials: settings.credentials,
+        })
+    }
+
+    pub(crate) fn fail_fast(&self) -> Self {
+        Self { store: Arc::clone(&self.fail_fast_store), ..self.clone() }
+    }
+
+    fn path_of(&self, name: &str) -> Path {
+        self.prefix.clone().join(name)
+    }
+
+    /// What a failed request for `name` means.
+    fn to_error(&self, name: &str, action: &str, error: &Error) -> VaultError {
+        let Self { endpoint, location, bucket, credentials, .. } = self;
+        classify(error, RequestContext { endpoint, location, bucket, name, action, credentials: *credentials })
+    }
+
+    /// A sink for an object that is not there yet.
+    pub(crate) async fn create(&self, name: &str) -> Result<Box<dyn Sink>, VaultError> {
+        match self.size(name).await {
+            Ok(_) => Err(VaultError::AlreadyExists { name: name.to_owned() }),
+            Err(VaultError::NotFound { .. }) => Ok(Box::new(upload::start(self.clone(), name.to_owned()).await?)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Writes a small object as a snapshot is written.
+    pub(crate) async fn try_upload(&self, name: &str, bytes: Vec<u8>) -> Result<(), VaultError> {
+        let attempt = async {
+            let mut upload = self.store.put_multipart(&self.path_of(name)).await?;
+            let put = upload.put_part(bytes.into()).await;
+            match put {
+                Ok(()) => upload.complete().await.map(drop),
+                Err(error) => {
+                    // Best effort: the reason is the one above.
+                    let _ = upload.abort().await;
+                    Err(error)
+                }
+            }
+        };
+        attempt.await.map_err(|error| self.to_error(name, "write", &error))
+    }
+
+    /// Writes a small object, in the place of one that is there.
+    pub(crate) async fn replace(&self, name: &str, bytes: Vec<u8>) -> Result<(), VaultError> {
+        let put = self.store.put(&self.path_of(name), PutPayload::from(bytes)).await;
+        put.map(drop).map_err(|error| self.to_error(name, "write", &error))
+    }
+
+    /// Asked by a GET of one byte: the answer to a HEAD has no body, so would not tell a missing bucket from a missing object, nor a
+    /// wrong key from a forbidden one.
+    pub(crate) async fn size(&self, name: &str) -> Result<u64, VaultError> {
+        match self.store.get_opts(&self.path_of(name), GetOptions::new().with_range(Some(0..1_u64))).await {
+            Ok(object) => Ok(object.meta.size),
+            // An empty object has no first byte.
+            Err(Error::Generic { source, .. }) if is_range_not_satisfiable(&source.to_string()) => Ok(0),
+            Err(error) => Err(self.to_error(name, "read", &error)),
+        }
+    }
+
+    /// The bytes of `range` or all, how many those are, and how many there are in all.
+    pub(crate) async fn read(&self, name: &str, range: Option<Range<u64>>) -> Result<ObjectStream, VaultError> {
+        let options = GetOptions::new().with_range(range);
+        let object = self.store.get_opts(&self.path_of(name), options).await;
+        let object = object.map_err(|error| self.to_error(name, "read", &error))?;
+        let (bytes, total) = (object.range.end - object.range.start, object.meta.size);
+        let (bucket, owned_name) = (self.clone(), name.to_owned());
+        let stream = object.into_stream().map_err(move |error| bucket.to_error(&owned_name, "read", &error)).boxed();
+        Ok(ObjectStream { bytes, total, stream })
+    }
+
+    /// Names and lengths, without what is deeper.
+    pub(crate) async fn list(&self) -> Result<Vec<(String, u64)>, VaultError> {
+        let prefix = Some(&self.prefix).filter(|prefix| !prefix.as_ref().is_empty());
+        let listed =
+            self.store.list_with_delimiter(prefix).await.map_err(|error| self.to_error("", "list objects", &error))?;
+        let entries =
+            listed.objects.into_iter().filter_map(|meta| Some((meta.location.filename()?.to_owned(), meta.size)));
+        Ok(entries.collect())
+    }
+
+    /// Well if it is not there.
+    pub(crate) async fn delete(&self, name: &str) -> Result<(), VaultError> {
+        match self.store.delete(&self.path_of(name)).await {
+            Ok(()) => Ok(()),
+            Err(error) => match self.to_error(name, "delete", &error) {
+                VaultError::NotFound { .. } => Ok(()),
+                other => Err(other),
+            },
+        }
+    }
+}
+
+/// An object that is there.
+pub(crate) struct ObjectStream {
+    pub(crate) bytes: u64,
+    pub(crate) total: u64,
+    pub(crate) stream: ByteStream,
+}
+
+/// The stored access key.
+pub(crate) fn access_key(id: &str, secrets: &VaultSecrets) -> Result<AwsCredentialProvider, VaultError> {
+    let missing = || VaultError::Setting { field: "secret_access_key", message: "Enter the secret access key".into() };
+    let secret_key = secrets.secret_access_key.as_ref().ok_or_else(missing)?.expose_secret().to_owned();
+    let token = secrets.session_token.as_ref().map(|token| token.expose_secret().to_owned());
+    for (field, value) in [("access_key_id", id), ("session_token", token.as_deref().unwrap_or_default())] {
+        if !fits_header(value) {
+            let message = "The value contains a line break or another invalid character. Paste it again.".into();
+            return Err(VaultError::Setting { field, message });
+        }
+    }
+    Ok(Arc::new(StaticCredentialProvider::new(AwsCredential { key_id: id.to_owned(), secret_key, token })))
+}
+
+/// The client cannot sign a request with any other key ID or token.
+fn fits_header(value: &str) -> bool {
+    value.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic())
+}
+
+/// The certificates in `pem`, which can be indented or start with a byte order mark.
+fn ca_certificates(pem: &str) -> Result<Vec<Certificate>, VaultError> {
+    let lines: Vec<&str> = pem.trim_start_matches('\u{feff}').lines().map(str::trim).collect();
+    let parses = |der| rustls::RootCertStore::empty().add(der).is_ok();
+    let pem = lines.join("\n");
+    let valid = CertificateDer::pem_slice_iter(pem.as_bytes()).all(|der| der.is_ok_and(parses));
+    match Certificate::from_pem_bundle(pem.as_bytes()) {
+        Ok(certificates) if valid && (!certificates.is_empty() || pem.trim().is_empty()) => Ok(certificates),
+        _ => Err(VaultError::Setting {
+            field: "ca_certificate",
+            message: "Invalid CA certificate. Paste it in PEM format, including the BEGIN and END lines.".into(),
+        }),
+    }
+}
+
+fn client(
+    settings: &Settings<'_>,
+    endpoint: &str,
+    retries: usize,
+    retry_timeout: Duration,
+) -> Result<AmazonS3, VaultError> {
+    // A database takes longer than any bound on a whole request; silence is what is bounded.
+    let options = ClientOptions::new()
+        .with_timeout_disabled()
+        .with_connect_timeout(Duration::from_secs(5))
+        .with_read_timeout(Duration::from_secs(120))
+        .with_allow_http(endpoint.starts_with("http://"));
+    let options =
+        ca_certificates(settings.ca_certificate)?.into_iter().fold(options, ClientOptions::with_root_certificate);
+    let backoff =
+        BackoffConfig { init_backoff: Duration::from_millis(200), max_backoff: Duration::from_secs(10), base: 2.0 };
+    let region = if settings.region.is_empty() { "us-east-1" } else { settings.region };
+    let mut builder = AmazonS3Builder::new()
+        .with_client_options(options)
+        .with_retry(RetryConfig { backoff, max_retries: retries, retry_timeout })
+        .with_region(region)
+        .with_bucket_name(settings.bucket)
+        .with_credentials(Arc::clone(&settings.provider))
+        // Not every store has the bulk call, and one object goes at a time.
+        .with_disable_bulk_delete(true);
+    if !endpoint.is_empty() {
+        builder = builder.with_endpoint(endpoint);
+    }
+    if settings.checksums {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    }
+    builder.build().map_err(|error| VaultError::Setting {
+        field: "endpoint",
+        message: format!(
+            "Cannot create an S3 client for this endpoint ({error}); enter a URL that starts with https://"
+        ),
+    })
+}
+/// Whether the store said that a range lies behind the end. The text also names the object and how long it took, so that a bare
+/// number in it says nothing.
+fn is_range_not_satisfiable(text: &str) -> bool {
+    text.contains("status code: 416")
+        || text.contains("416 Range Not Satisfiable")
+        || text.contains("<Code>InvalidRange</Code>")
+}

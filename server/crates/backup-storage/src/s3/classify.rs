@@ -1,0 +1,229 @@
+//! What an S3 store's failure means. Invariant: pure; an answer's own code decides, then its status, then what the network said; no
+//! text that leaves here holds a signature or a key, because requests are not part of it.
+
+use crate::error::VaultError;
+use object_store::{Error, client::HttpError};
+use quorate_domain::snapshots::S3Credentials;
+use std::error::Error as _;
+
+/// Codes of S3 and of those who speak it: MinIO's begin with X.
+const CREDENTIAL_CODES: [&str; 6] = [
+    "InvalidAccessKeyId",
+    "SignatureDoesNotMatch",
+    "InvalidToken",
+    "ExpiredToken",
+    "AuthorizationHeaderMalformed",
+    "NotSignedUp",
+];
+const FULL_CODES: [&str; 4] = ["XMinioStorageFull", "QuotaExceeded", "InsufficientStorage", "XAmzQuotaExceeded"];
+const REGION_CODES: [&str; 3] = ["PermanentRedirect", "IllegalLocationConstraintException", "InvalidRegion"];
+const BUSY_CODES: [&str; 5] =
+    ["SlowDown", "ServiceUnavailable", "InternalError", "RequestTimeout", "XMinioServerNotInitialized"];
+
+/// What is known of the request: where it went, and what it was for (completes "does not allow to …").
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RequestContext<'a> {
+    pub(crate) endpoint: &'a str,
+    pub(crate) location: &'a str,
+    pub(crate) bucket: &'a str,
+    pub(crate) name: &'a str,
+    pub(crate) action: &'a str,
+    pub(crate) credentials: S3Credentials,
+}
+
+/// The failure in the operator's words.
+pub(crate) fn classify(error: &Error, request: RequestContext<'_>) -> VaultError {
+    let mut sources = std::iter::successors(error.source(), |&inner| inner.source());
+    if let Some(from_provider) = sources.find_map(|inner| inner.downcast_ref::<VaultError>()) {
+        return from_provider.clone();
+    }
+    let location = request.location.to_owned();
+    let text = full_error_text(error);
+    if text.contains("UnknownIssuer") {
+        let message = format!(
+            "The TLS certificate of {} is signed by an unknown CA (UnknownIssuer). Add that CA's certificate.",
+            request.endpoint
+        );
+        return VaultError::Setting { field: "ca_certificate", message };
+    }
+    let code = between(&text, "<Code>", "</Code>").unwrap_or_default();
+    let message = between(&text, "<Message>", "</Message>").unwrap_or_default();
+    let summary = [code, message].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
+    if let Some(region) = between(&text, "<Region>", "</Region>") {
+        return VaultError::Setting {
+            field: "region",
+            message: format!("The bucket is in region {region}; enter that region"),
+        };
+    }
+    match code {
+        "NoSuchBucket" | "InvalidBucketName" => {
+            VaultError::NoBucket { location: request.endpoint.to_owned(), bucket: request.bucket.to_owned() }
+        }
+        "NoSuchKey" => VaultError::NotFound { name: request.name.to_owned() },
+        "RequestTimeTooSkewed" => VaultError::Denied {
+            location,
+            action: format!(
+                "{}: the clocks of the console and the object store differ by more than 15 minutes \
+                 (RequestTimeTooSkewed); synchronize them",
+                request.action
+            ),
+        },
+        "NoSuchUpload" => VaultError::Remote {
+            location,
+            detail: "NoSuchUpload: the multipart upload was aborted; a bucket lifecycle rule may be removing \
+             incomplete uploads too early"
+                .into(),
+        },
+        _ if CREDENTIAL_CODES.contains(&code) => rejected(request, code),
+        "InvalidRequest" | "MissingContentMD5" if message.to_ascii_lowercase().contains("content-md5") => {
+            let message = format!("{location} requires upload checksums ({}). Enable them.", truncate(&summary));
+            VaultError::Setting { field: "checksums", message }
+        }
+        _ if FULL_CODES.contains(&code) => VaultError::Full { location, detail: summary },
+        _ if REGION_CODES.contains(&code) || text.contains("incorrectly configured region") => VaultError::Setting {
+            field: "region",
+            message: "The bucket is in another region; enter the region that the object store shows for it".into(),
+        },
+        _ if BUSY_CODES.contains(&code) => VaultError::Unreachable { location, detail: summary },
+        _ => classify_by_kind(error, request, &summary),
+    }
+}
+
+/// The store rejected the credentials with this error code.
+fn rejected(request: RequestContext<'_>, code: &str) -> VaultError {
+    let location = request.location.to_owned();
+    match request.credentials {
+        S3Credentials::AwsChain => VaultError::Chain {
+            detail: format!(
+                "{} rejected the credentials ({code}). Check the console's AWS identity.",
+                request.endpoint
+            ),
+            transient: false,
+        },
+        S3Credentials::AccessKey if code.ends_with("Token") => VaultError::Setting {
+            field: "session_token",
+            message: format!("{location} rejected the session token ({code}). Enter a new access key and token."),
+        },
+        S3Credentials::AccessKey => VaultError::Credentials { location },
+    }
+}
+
+fn classify_by_kind(error: &Error, request: RequestContext<'_>, summary: &str) -> VaultError {
+    let location = request.location.to_owned();
+    match error {
+        Error::NotFound { .. } => VaultError::NotFound { name: request.name.to_owned() },
+        Error::Unauthenticated { .. } => rejected(request, "401"),
+        Error::PermissionDenied { .. } => VaultError::Denied {
+            location,
+            action: format!(
+                "{}: permission denied; allow s3:GetObject, s3:PutObject, s3:DeleteObject, \
+                 s3:AbortMultipartUpload and s3:ListBucket in the access key's policy",
+                request.action
+            ),
+        },
+        _ => match network_error(error) {
+            Some(detail) => VaultError::Unreachable { location, detail },
+            None if summary.is_empty() => VaultError::Remote { location, detail: truncate(&root_cause(error)) },
+            None => VaultError::Remote { location, detail: truncate(summary) },
+        },
+    }
+}
+
+/// What the network said, if it was the network.
+fn network_error(error: &Error) -> Option<String> {
+    let mut next = error.source();
+    while let Some(inner) = next {
+        if let Some(http) = inner.downcast_ref::<HttpError>() {
+            return Some(truncate(&root_cause(http)));
+        }
+        next = inner.source();
+    }
+    None
+}
+
+/// The innermost text: "Connection refused (os error 111)".
+fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut inner = error;
+    while let Some(next) = inner.source() {
+        inner = next;
+    }
+    inner.to_string()
+}
+
+/// All texts of an error; each of object_store's holds those below it already, so this repeats, which does no harm.
+fn full_error_text(error: &Error) -> String {
+    let mut text = error.to_string();
+    let mut next = error.source();
+    while let Some(inner) = next {
+        text.push('\n');
+        text.push_str(&inner.to_string());
+        next = inner.source();
+    }
+    text
+}
+
+fn between<'a>(text: &'a str, open: &str, close: &str) -> Option<&'a str> {
+    let (_, rest) = text.split_once(open)?;
+    Some(rest.split_once(close)?.0.trim())
+}
+
+/// A line that fits a page, whatever a proxy answered with.
+fn truncate(text: &str) -> String {
+    text.chars().take(200).map(|c| if c.is_control() { ' ' } else { c }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    const REQUEST: RequestContext<'_> = RequestContext {
+        endpoint: "https://s3.test",
+        location: "bucket b at https://s3.test",
+        bucket: "b",
+        name: "a.db",
+        action: "write",
+        credentials: S3Credentials::AccessKey,
+    };
+
+    fn classify_code(code: &str) -> VaultError {
+        let body = format!("<Error><Code>{code}</Code><Message>told</Message></Error>");
+        classify(&Error::Generic { store: "S3", source: body.into() }, REQUEST)
+    }
+
+    #[test]
+    fn classifies_by_the_s3_error_code() {
+        assert!(matches!(classify_code("InvalidAccessKeyId"), VaultError::Credentials { .. }));
+        assert!(matches!(classify_code("SignatureDoesNotMatch"), VaultError::Credentials { .. }));
+        assert!(matches!(classify_code("NoSuchBucket"), VaultError::NoBucket { bucket, .. } if bucket == "b"));
+        assert!(matches!(classify_code("NoSuchKey"), VaultError::NotFound { name } if name == "a.db"));
+        assert!(
+            matches!(classify_code("XMinioStorageFull"), VaultError::Full { detail, .. } if detail == "XMinioStorageFull: told")
+        );
+        assert!(matches!(classify_code("SlowDown"), VaultError::Unreachable { .. }));
+        assert!(matches!(classify_code("PermanentRedirect"), VaultError::Setting { field: "region", .. }));
+        assert!(
+            matches!(classify_code("RequestTimeTooSkewed"), VaultError::Denied { action: message, .. } if message.contains("clocks"))
+        );
+        assert!(matches!(classify_code("Teapot"), VaultError::Remote { detail, .. } if detail == "Teapot: told"));
+    }
+
+    #[test]
+    fn classifies_by_status_without_an_error_code() {
+        let denied = Error::PermissionDenied { path: "a.db".into(), source: "403".into() };
+        assert!(
+            matches!(classify(&denied, REQUEST), VaultError::Denied { action: message, .. } if message.starts_with("write: permission denied; allow"))
+        );
+        let wrong_region = "<Code>AuthorizationHeaderMalformed</Code><Region>eu-west-1</Region>";
+        let error = classify(&Error::Generic { store: "S3", source: wrong_region.into() }, REQUEST);
+        assert_eq!((error.field(), error.to_string().contains("eu-west-1")), (Some("region"), true));
+    }
+
+    proptest! {
+        #[test]
+        fn any_response_gives_a_short_message(text in ".{0,3000}") {
+            let error = classify(&Error::Generic { store: "S3", source: text.into() }, REQUEST);
+            prop_assert!(error.to_string().len() < 1500);
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! A multipart upload on its way. Invariant: the upload is completed by `commit` and aborted by every other end, also when the sink is
+//! dropped; an abort that does not reach the store is told in the log, because the bucket then keeps invisible parts.
+
+use super::Bucket;
+use crate::{error::VaultError, sink::Sink};
+use object_store::{MultipartUpload, ObjectStoreExt, PutPayload};
+use std::{
+    io::{self, Write},
+    time::Duration,
+};
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::JoinSet,
+    time::timeout,
+};
+
+/// Stores take 10 000 parts: this is enough for databases of 80 GB, and etcd's end at 8 or 16.
+const PART_BYTES: usize = 8 * 1024 * 1024;
+/// So many parts are under way while one fills; all of them are in memory.
+const MAX_IN_FLIGHT: usize = 2;
+/// A store that does not answer is not waited for longer when an upload is given up.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(10);
+
+enum UploadCommand {
+    Part(PutPayload),
+    Complete,
+}
+
+/// The blocking end. `ended` answers with the object's length, or why there is none.
+pub(super) struct Upload {
+    part: Vec<u8>,
+    commands: Option<mpsc::Sender<UploadCommand>>,
+    result: Option<oneshot::Receiver<Result<u64, VaultError>>>,
+    name: String,
+}
+
+/// Begins an upload.
+pub(super) async fn start(bucket: Bucket, name: String) -> Result<Upload, VaultError> {
+    let started = bucket.store.put_multipart(&bucket.path_of(&name)).await;
+    let upload = started.map_err(|error| bucket.to_error(&name, "write", &error))?;
+    let (commands, command_receiver) = mpsc::channel(1);
+    let (result_sender, result) = oneshot::channel();
+    let owned_name = name.clone();
+    tokio::spawn(async move {
+        // Nobody waits any more for an upload that was dropped.
+        let _ = result_sender.send(drive(bucket, &owned_name, upload, command_receiver).await);
+    });
+    Ok(Upload { part: Vec::with_capacity(PART_BYTES), commands: Some(commands), result: Some(result), name })
+}
+
+/// The uploading end: parts until it is told to complete, else it aborts.
+async fn drive(
+    bucket: Bucket,
+    name: &str,
+    mut upload: Box<dyn MultipartUpload>,
+    mut commands: mpsc::Receiver<UploadCommand>,
+) -> Result<u64, VaultError> {
+    let mut in_flight = JoinSet::new();
+    let uploaded = upload_parts(upload.as_mut(), &mut commands, &mut in_flight).await;
+    let error = match uploaded {
+        Ok(Some(bytes)) => match upload.complete().await {
+            Ok(_) => return Ok(bytes),
+            // The answer may be lost, and a second try finds the upload gone, though the first one did it.
+            Err(_) if matches!(bucket.fail_fast().size(name).await, Ok(size) if size == bytes) => return Ok(bytes),
+            Err(error) => Some(error),
+        },
+        Ok(None) => None,
+        Err(error) => Some(error),
+    };
+    // A part that is under way while its upload is aborted can stay in the bucket.
+    let drained = async { while in_flight.join_next().await.is_some() {} };
+    let _ = timeout(ABORT_TIMEOUT, drained).await;
+    in_flight.shutdown().await;
+    if !matches!(timeout(ABORT_TIMEOUT, upload.abort()).await, Ok(Ok(()))) {
+        tracing::warn!(
+            place = &*bucket.location,
+            name,
+            "cannot abort an incomplete multipart upload; use an AbortIncompleteMultipartUpload lifecycle rule \
+             to remove its parts"
+        );
+    }
+    Err(error.map_or_else(|| VaultError::aborted(name), |error| bucket.to_error(name, "write", &error)))
+}
+
+/// Uploads parts; all bytes if it is to be completed.
+async fn upload_parts(
+    upload: &mut dyn MultipartUpload,
+    commands: &mut mpsc::Receiver<UploadCommand>,
+    in_flight: &mut JoinSet<object_store::Result<()>>,
+) -> object_store::Result<Option<u64>> {
+    let mut bytes = 0;
+    while let Some(command) = commands.recv().await {
+        let max_in_flight = match command {
+            UploadCommand::Part(part) => {
+                bytes += part.content_length() as u64;
+                in_flight.spawn(upload.put_part(part));
+                MAX_IN_FLIGHT
+            }
+            UploadCommand::Complete => 0,
+        };
+        while in_flight.len() > max_in_flight.saturating_sub(1) {
+            let Some(put) = in_flight.join_next().await else { break };
+            put??;
+        }
+        if max_in_flight == 0 {
+            return Ok(Some(bytes));
+        }
+    }
+    Ok(None)
+}
+
+impl Upload {
+    fn send_command(&mut self, command: UploadCommand) -> io::Result<()> {
+        let sent = self.commands.as_ref().is_some_and(|commands| commands.blocking_send(command).is_ok());
+        if sent {
+            Ok(())
+        } else {
+            Err(io::Error::other(self.wait().err().unwrap_or_else(|| VaultError::aborted(&self.name))))
+        }
+    }
+
+    fn send_part(&mut self) -> io::Result<()> {
+        let part = std::mem::replace(&mut self.part, Vec::with_capacity(PART_BYTES));
+        self.send_command(UploadCommand::Part(part.into()))
+    }
+
+    /// Waits until the upload is completed or nothing is left of it.
+    fn wait(&mut self) -> Result<u64, VaultError> {
+        self.commands = None;
+        let result = self.result.take().and_then(|result| result.blocking_recv().ok());
+        result.unwrap_or_else(|| Err(VaultError::aborted(&self.name)))
+    }
+}
+
+impl Write for Upload {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let accepted = bytes.len().min(PART_BYTES - self.part.len());
+        self.part.extend(bytes.iter().take(accepted));
+        if self.part.len() == PART_BYTES {
+            self.send_part()?;
+        }
+        Ok(accepted)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Sink for Upload {
+    fn commit(mut self: Box<Self>) -> Result<u64, VaultError> {
+        let sent = if self.part.is_empty() { Ok(()) } else { self.send_part() };
+        let sent = sent.and_then(|()| self.send_command(UploadCommand::Complete));
+        sent.map_err(|error| {
+            crate::error::wrapped_vault_error(&error).unwrap_or_else(|| VaultError::aborted(&self.name))
+        })?;
+        self.wait()
+    }
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        if self.result.is_some() {
+            let _ = self.wait();
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Streams the database out of an uploaded gzip, tar or zip file. The format is detected from the content.
+
+mod archive;
+mod zip;
+
+use archive::{Format, Limits, Output};
+use bytes::Bytes;
+use futures::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
+use std::io::{self, BufReader, Read};
+use tokio::{io::AsyncReadExt, runtime::Handle, sync::mpsc, task::spawn_blocking};
+use tokio_util::io::StreamReader;
+
+type Chunks = BoxStream<'static, io::Result<Bytes>>;
+
+/// The database in an upload.
+pub struct Unpacked {
+    /// Its content. The stream ends without an error only if the whole archive is valid.
+    pub chunks: Chunks,
+    /// The minimum size according to its header; `None` if the upload is not an archive.
+    pub size: Option<u64>,
+}
+
+/// Reads `upload` up to the start of the database. Anything other than an archive passes through unchanged.
+///
+/// # Errors
+/// An error of `upload`, or an archive that is invalid, too large or has no database. The message is for the user.
+pub async fn unpack(mut upload: Chunks) -> io::Result<Unpacked> {
+    let mut head = Vec::new();
+    while head.len() < Format::HEAD_BYTES
+        && let Some(chunk) = upload.try_next().await?
+    {
+        head.extend(chunk);
+    }
+    let format = Format::detect(&head)?;
+    let rest = if head.len() < Format::HEAD_BYTES { stream::empty().boxed() } else { upload };
+    let upload = stream::iter([Ok(Bytes::from(head))]).chain(rest).boxed();
+    let Some(format) = format else { return Ok(Unpacked { chunks: upload, size: None }) };
+
+    let (sender, mut receiver) = mpsc::channel(4);
+    let source =
+        BlockingUpload { upload: StreamReader::new(upload.fuse()), runtime: Handle::current(), output: sender.clone() };
+    let thread = spawn_blocking(move || {
+        let mut send = |output| sender.blocking_send(output).map_err(|_| io::ErrorKind::BrokenPipe.into());
+        archive::extract(format, BufReader::with_capacity(archive::CHUNK, source), Limits::DEFAULT, &mut send)
+    });
+    let finished = async move { thread.await.map_err(io::Error::other)? };
+    let Some(Output { bytes, size }) = receiver.recv().await else {
+        finished.await?;
+        return Err(archive::no_database());
+    };
+    let chunks =
+        stream::iter([bytes]).chain(stream::poll_fn(move |cx| receiver.poll_recv(cx).map(|next| Some(next?.bytes))));
+    let failure = stream::once(finished).filter_map(async |result| result.err().map(Err));
+    Ok(Unpacked { chunks: chunks.map(Ok).chain(failure).boxed(), size: Some(size) })
+}
+
+/// The upload as a blocking reader. It fails as soon as nobody waits for the output, which ends the thread.
+struct BlockingUpload {
+    upload: StreamReader<stream::Fuse<Chunks>, Bytes>,
+    runtime: Handle,
+    output: mpsc::Sender<Output>,
+}
+
+impl Read for BlockingUpload {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.runtime.block_on(async {
+            tokio::select! {
+                biased;
+                () = self.output.closed() => Err(io::ErrorKind::BrokenPipe.into()),
+                read = self.upload.read(buffer) => read,
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,149 @@
+//! Finds the one database in an archive, and limits how much is decompressed.
+
+use super::zip;
+use bytes::Bytes;
+use flate2::bufread::MultiGzDecoder;
+use quorate_bolt as bolt;
+use std::io::{self, BufRead, Read};
+
+pub(super) const CHUNK: usize = 256 * 1024;
+
+#[derive(Clone, Copy)]
+pub(super) enum Format {
+    Gzip,
+    Tar,
+    Zip,
+}
+
+impl Format {
+    /// The number of bytes that `detect` needs.
+    pub(super) const HEAD_BYTES: usize = 262;
+
+    pub(super) fn detect(head: &[u8]) -> io::Result<Option<Self>> {
+        let unsupported = |name| Err(invalid(format!("{name} is not supported; use gzip or zip, or no compression")));
+        match head {
+            _ if head.get(257..Self::HEAD_BYTES) == Some(b"ustar") => Ok(Some(Self::Tar)),
+            [0x1f, 0x8b, ..] => Ok(Some(Self::Gzip)),
+            [b'P', b'K', 3, 4, ..] => Ok(Some(Self::Zip)),
+            [0x28, 0xb5, 0x2f, 0xfd, ..] => unsupported("zstd"),
+            [0xfd, b'7', b'z', b'X', b'Z', ..] => unsupported("xz"),
+            [b'B', b'Z', b'h', ..] => unsupported("bzip2"),
+            _ => Ok(None),
+        }
+    }
+}
+
+/// Limits on decompressed bytes.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub(super) database: u64,
+    /// Beyond the size in the database's header. bbolt preallocates about 16 MiB.
+    pub(super) padding: u64,
+    /// All other files together, such as the WAL in an archive of a data directory.
+    pub(super) other_files: u64,
+}
+
+impl Limits {
+    pub(super) const DEFAULT: Self = Self { database: 64 << 30, padding: 128 << 20, other_files: 1 << 30 };
+}
+
+/// A part of the database, and the size in its header.
+pub(super) struct Output {
+    pub(super) bytes: Bytes,
+    pub(super) size: u64,
+}
+
+/// Sends the database to `send`, and reads `source` to its end to verify the checksums.
+pub(super) fn extract(
+    format: Format,
+    mut source: impl BufRead,
+    limits: Limits,
+    send: &mut dyn FnMut(Output) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut extractor = Extractor { limits, send, found: false, skipped: 0 };
+    match format {
+        Format::Tar => extractor.tar(source),
+        Format::Zip => {
+            zip::for_each_file(&mut source, |file| extractor.file(file))?;
+            extractor.skip(source)
+        }
+        Format::Gzip => {
+            let mut content = MultiGzDecoder::new(source);
+            let head = read_up_to(&mut content, bolt::HEAD_BYTES)?;
+            match Format::detect(&head) {
+                Ok(Some(Format::Tar)) => extractor.tar(head.as_slice().chain(content)),
+                _ if bolt::min_file_size(&head).is_some() => extractor.file(&mut head.as_slice().chain(content)),
+                _ => Err(no_database()),
+            }
+        }
+    }
+}
+
+struct Extractor<'a> {
+    limits: Limits,
+    send: &'a mut dyn FnMut(Output) -> io::Result<()>,
+    found: bool,
+    skipped: u64,
+}
+
+impl Extractor<'_> {
+    fn tar(&mut self, source: impl Read) -> io::Result<()> {
+        let mut archive = tar::Archive::new(source);
+        // Raw entries, because the crate would otherwise read long names and PAX headers of any size into memory.
+        for entry in archive.entries()?.raw(true) {
+            self.skipped += 512;
+            self.file(&mut entry?)?;
+        }
+        self.skip(archive.into_inner())
+    }
+
+    fn file(&mut self, content: &mut dyn Read) -> io::Result<()> {
+        let mut chunk = read_up_to(content, bolt::HEAD_BYTES)?;
+        let Some(size) = bolt::min_file_size(&chunk) else { return self.skip(chunk.as_slice().chain(content)) };
+        if std::mem::replace(&mut self.found, true) {
+            return Err(invalid("the archive contains more than one database; upload them one at a time"));
+        }
+        if size > self.limits.database {
+            let limit = self.limits.database >> 30;
+            return Err(invalid(format!("the database has {size} bytes, and the limit for archives is {limit} GiB")));
+        }
+        let mut total = 0;
+        while !chunk.is_empty() {
+            total += chunk.len() as u64;
+            if total > size + self.limits.padding {
+                return Err(invalid(format!(
+                    "the database expands far beyond the {size} bytes in its header; upload it uncompressed"
+                )));
+            }
+            (self.send)(Output { bytes: chunk.into(), size })?;
+            chunk = read_up_to(content, CHUNK)?;
+        }
+        Ok(())
+    }
+
+    fn skip(&mut self, content: impl Read) -> io::Result<()> {
+        let allowed = self.limits.other_files.saturating_sub(self.skipped);
+        self.skipped += io::copy(&mut content.take(allowed + 1), &mut io::sink())?;
+        if self.skipped > self.limits.other_files {
+            let limit = self.limits.other_files >> 20;
+            return Err(invalid(format!(
+                "the archive has more than {limit} MiB of other files; upload only the snapshot"
+            )));
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn read_up_to(source: &mut dyn Read, length: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(length);
+    source.take(length as u64).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+pub(super) fn no_database() -> io::Error {
+    invalid("the archive contains no etcd database; upload the file from `etcdctl snapshot save`")
+}
+
+pub(super) fn invalid(message: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message.into())
+}

@@ -1,0 +1,86 @@
+//! `testdata/generate.sh` writes the sample archives with common tools.
+
+use super::*;
+use flate2::{Compression, write::GzEncoder};
+use quorate_bolt as bolt;
+use std::{fs, io::Write, path::Path};
+
+fn sample(name: &str) -> Vec<u8> {
+    fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(name)).expect(name)
+}
+
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(bytes).expect("compressed");
+    encoder.finish().expect("compressed")
+}
+
+fn chunks(upload: &[u8]) -> Chunks {
+    stream::iter(upload.chunks(97).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect::<Vec<_>>()).boxed()
+}
+
+async fn unpacked(upload: &[u8]) -> Result<Vec<u8>, String> {
+    let read = async { unpack(chunks(upload)).await?.chunks.map_ok(Vec::from).try_concat().await };
+    read.await.map_err(|error| error.to_string())
+}
+
+#[tokio::test]
+async fn finds_the_database_in_archives_from_common_tools() {
+    let database = bolt::sample_database(3);
+    for name in ["db.gz", "db.tar.gz", "folder.zip", "stored-zip64.zip", "piped.zip", "piped-zip64.zip"] {
+        assert!(unpacked(&sample(name)).await.expect(name) == database, "{name}");
+    }
+    let large = bolt::sample_database(200);
+    let concatenated = [gzip(&large[..5000]), gzip(&large[5000..])].concat();
+    assert!(unpacked(&concatenated).await.expect("two gzip members") == large);
+    assert!(unpacked(&large).await.expect("not compressed") == large);
+}
+
+#[tokio::test]
+async fn refuses_damaged_and_ambiguous_archives() {
+    for name in ["db.gz", "db.tar.gz", "folder.zip", "piped.zip"] {
+        let archive = sample(name);
+        assert!(unpacked(&archive[..archive.len() / 2]).await.is_err(), "{name}");
+    }
+    let mut changed = sample("stored-zip64.zip");
+    changed[10_000] ^= 1;
+    for (upload, message) in [
+        (changed, "checksum"),
+        (sample("two.zip"), "more than one database"),
+        (gzip(b"text"), "no etcd database"),
+        (b"BZh91AY".to_vec(), "bzip2 is not supported"),
+    ] {
+        let error = unpacked(&upload).await.expect_err(message);
+        assert!(error.contains(message), "{error}");
+    }
+}
+
+#[test]
+fn stops_decompressing_at_each_limit() {
+    let extract_error = |format, upload: &[u8], limits| {
+        let mut sent = 0;
+        let mut count = |output: Output| {
+            sent += output.bytes.len();
+            Ok(())
+        };
+        (archive::extract(format, upload, limits, &mut count).expect_err("over the limit").to_string(), sent)
+    };
+    let (error, sent) = extract_error(Format::Gzip, &sample("db.gz"), Limits { database: 8192, ..Limits::DEFAULT });
+    assert!(error.contains("the limit for archives") && sent == 0, "{error}");
+    let padded = [sample("db.gz"), gzip(&vec![0; 1 << 20]).repeat(1000)].concat();
+    let (error, sent) = extract_error(Format::Gzip, &padded, Limits { padding: 1 << 20, ..Limits::DEFAULT });
+    assert!(error.contains("expands far beyond") && sent < 2 << 20, "{error}");
+    let (error, _) = extract_error(Format::Zip, &sample("folder.zip"), Limits { other_files: 10, ..Limits::DEFAULT });
+    assert!(error.contains("of other files"), "{error}");
+}
+
+#[tokio::test]
+async fn dropping_the_output_releases_a_stalled_upload() {
+    let archive = gzip(&bolt::sample_database(200));
+    let (sender, released) = tokio::sync::oneshot::channel::<()>();
+    let stalled = stream::pending().inspect(move |_| assert!(!sender.is_closed()));
+    let output = unpack(chunks(&archive[..archive.len() - 4]).chain(stalled).boxed()).await.expect("started");
+    assert_eq!(output.size, Some(200 * 4096));
+    drop(output);
+    assert!(released.await.is_err(), "the upload is dropped");
+}

@@ -1,0 +1,375 @@
+//! The handle of a vault. Invariant: a name that is not safe never reaches a disk or a store, and what has a name that ends in `.age`
+//! is encrypted, nothing else is.
+
+use crate::{
+    checksums::ContentKind,
+    encryption,
+    error::VaultError,
+    local::{self, DiskSpace, LocalDir},
+    names, s3,
+    s3::{AwsChain, Bucket},
+    writer::{FileSummary, Writer},
+};
+use age::x25519::{Identity, Recipient};
+use bytes::Bytes;
+use futures::{
+    Stream, StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
+use quorate_domain::snapshots::{S3Credentials, VaultLocation};
+use secrecy::SecretString;
+use serde::{Serialize, de::DeserializeOwned};
+use std::{fmt::Display, ops::Range, path::Path, sync::Arc};
+use tokio::task::spawn_blocking;
+
+/// Bytes as they come; after an error nothing more comes.
+pub type ByteStream = BoxStream<'static, Result<Bytes, VaultError>>;
+
+/// Manifests and configurations are small; what is larger is none.
+const MAX_JSON_BYTES: u64 = 64 * 1024 * 1024;
+
+/// The credentials and keys that a vault is opened with.
+#[derive(Clone, Default)]
+pub struct VaultSecrets {
+    /// The secret half of the access key; a bucket needs it.
+    pub secret_access_key: Option<SecretString>,
+    /// The session token of a temporary access key.
+    pub session_token: Option<SecretString>,
+    /// The process's own credentials, for a bucket without an access key. The default permits no bucket.
+    pub aws_chain: AwsChain,
+    /// The age identity, `AGE-SECRET-KEY-1…`; nothing that is encrypted can be read without.
+    pub identity: Option<SecretString>,
+}
+
+/// A file in a vault.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct VaultEntry {
+    /// Its name.
+    pub name: String,
+    /// Its length there.
+    pub bytes: u64,
+}
+
+/// A file as it is read.
+pub struct FileStream {
+    /// Bytes of the stream.
+    pub bytes: u64,
+    /// Bytes of the file.
+    pub total: u64,
+    /// The bytes.
+    pub stream: ByteStream,
+}
+
+/// A vault. Cheap to clone.
+#[derive(Clone)]
+pub struct Vault {
+    pub(crate) backend: Backend,
+    recipient: Option<Recipient>,
+    identity: Option<Arc<Identity>>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Backend {
+    Local(LocalDir),
+    S3(Bucket),
+}
+
+impl std::fmt::Debug for Vault {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Vault").field("place", &self.backend).finish_non_exhaustive()
+    }
+}
+
+impl Vault {
+    /// The handle; nothing is read or written yet. New snapshots are encrypted for `recipient` if there is one.
+    ///
+    /// # Errors
+    /// When a setting is wrong in itself; the error names its field.
+    pub fn open(place: &VaultLocation, recipient: Option<&str>, secrets: &VaultSecrets) -> Result<Self, VaultError> {
+        let place = match place {
+            VaultLocation::Local { directory } => Backend::Local(LocalDir(Path::new(directory).into())),
+            VaultLocation::S3 {
+                endpoint,
+                region,
+                bucket,
+                prefix,
+                access_key_id,
+                credentials,
+                ca_certificate,
+                checksums,
+            } => {
+                let endpoint = endpoint.trim().trim_end_matches('/');
+                let provider = match credentials {
+                    S3Credentials::AccessKey => s3::access_key(access_key_id, secrets)?,
+                    S3Credentials::AwsChain => secrets.aws_chain.provider_for(endpoint, region, bucket)?,
+                };
+                // Some S3-compatible stores reject checksum headers, so only AWS gets them by default.
+                let (checksums, credentials) = (*checksums || place.is_aws(), *credentials);
+                let settings =
+                    s3::Settings { endpoint, region, bucket, prefix, credentials, provider, ca_certificate, checksums };
+                Backend::S3(Bucket::new(&settings)?)
+            }
+        };
+        let recipient = recipient.map(encryption::parse_recipient).transpose()?;
+        let identity = secrets.identity.as_ref().map(encryption::parse_identity).transpose()?.map(Arc::new);
+        Ok(Self { backend: place, recipient, identity })
+    }
+
+    /// Whether new snapshots are encrypted, so have names that end in `.age`.
+    pub fn encrypts(&self) -> bool {
+        self.recipient.is_some()
+    }
+
+    /// Whether it has an identity, so that encrypted files can be read.
+    pub fn can_decrypt(&self) -> bool {
+        self.identity.is_some()
+    }
+
+    /// Room on the disk of a local vault; none for a bucket, which tells nobody.
+    ///
+    /// # Errors
+    /// When the folder is not there or cannot be looked at.
+    pub async fn disk_space(&self) -> Result<Option<DiskSpace>, VaultError> {
+        match &self.backend {
+            Backend::Local(dir) => self.run_blocking(dir, |dir| dir.disk_space().map(Some)).await,
+            Backend::S3(_) => Ok(None),
+        }
+    }
+
+    /// Begins a file of about `expected` bytes. Its name ends in `.age` exactly if the vault encrypts.
+    ///
+    /// # Errors
+    /// When the vault is not reached or not allowed, has no room for `expected`, or holds a file of that name.
+    pub async fn writer(&self, name: &str, kind: ContentKind, expected: Option<u64>) -> Result<Writer, VaultError> {
+        check_name(name)?;
+        if names::is_encrypted(name) != self.encrypts() {
+            let message = format!(
+                "The name {name} does not match the encryption setting; a name ends in .age only if the file is \
+             encrypted"
+            );
+            return Err(VaultError::Setting { field: "name", message });
+        }
+        let owned_name = name.to_owned();
+        let sink = match &self.backend {
+            Backend::Local(dir) => self.run_blocking(dir, move |dir| dir.create(&owned_name, expected)).await?,
+            Backend::S3(bucket) => bucket.create(name).await?,
+        };
+        Ok(Writer::new(name.to_owned(), kind, sink, self.recipient.clone()))
+    }
+
+    /// Writes a whole stream; as `writer` and `finish`. Dropped, it leaves nothing.
+    ///
+    /// # Errors
+    /// As theirs, and when `source` breaks off, in its words.
+    pub async fn put<S, E>(
+        &self,
+        name: &str,
+        kind: ContentKind,
+        expected: Option<u64>,
+        mut source: S,
+    ) -> Result<FileSummary, VaultError>
+    where
+        S: Stream<Item = Result<Bytes, E>> + Send + Unpin,
+        E: Display,
+    {
+        let mut writer = self.writer(name, kind, expected).await?;
+        while let Some(chunk) = source.next().await {
+            let written = match chunk {
+                Ok(chunk) => writer.write(chunk).await,
+                Err(error) => Err(VaultError::Source { message: error.to_string() }),
+            };
+            if let Err(error) = written {
+                writer.abort().await;
+                return Err(error);
+            }
+        }
+        writer.finish().await
+    }
+
+    /// Writes a value as JSON, in the place of what has that name; encrypted if the name ends in `.age`.
+    ///
+    /// # Errors
+    /// When the vault is not reached, not allowed or full; then what was there is as it was.
+    pub async fn put_json<T: Serialize + Sync>(&self, name: &str, value: &T) -> Result<(), VaultError> {
+        check_name(name)?;
+        let to_error = |message: String| VaultError::Local { path: name.to_owned(), message };
+        let mut bytes = serde_json::to_vec_pretty(value).map_err(|error| to_error(error.to_string()))?;
+        if names::is_encrypted(name) {
+            let recipient = self.recipient.as_ref().ok_or_else(|| VaultError::Setting {
+                field: "recipient",
+                message: format!("Cannot encrypt {name}: the backup storage has no age recipient"),
+            })?;
+            bytes = age::encrypt(recipient, &bytes).map_err(|error| to_error(error.to_string()))?;
+        }
+        let owned_name = name.to_owned();
+        match &self.backend {
+            Backend::Local(dir) => self.run_blocking(dir, move |dir| dir.replace(&owned_name, &bytes)).await,
+            Backend::S3(bucket) => bucket.replace(name, bytes).await,
+        }
+    }
+
+    /// Reads such a value; none if nothing has that name.
+    ///
+    /// # Errors
+    /// When the vault is not reached, or what is there is no such value or cannot be decrypted.
+    pub async fn get_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, VaultError> {
+        let size = match self.size(name).await {
+            Err(VaultError::NotFound { .. }) => return Ok(None),
+            other => other?,
+        };
+        let corrupt = |message: String| VaultError::Corrupt { name: name.to_owned(), reason: message };
+        if size > MAX_JSON_BYTES {
+            return Err(corrupt("the file exceeds the size limit for metadata".into()));
+        }
+        let stream = self.read_plain(name).await?;
+        let bytes: Vec<u8> = stream
+            .try_fold(Vec::new(), async |mut buffer, chunk| {
+                buffer.extend_from_slice(&chunk);
+                Ok(buffer)
+            })
+            .await?;
+        let value = serde_json::from_slice(&bytes);
+        value.map(Some).map_err(|error| corrupt(format!("the file has an unexpected format ({error})")))
+    }
+
+    /// Bytes of a file as it is stored.
+    ///
+    /// # Errors
+    /// When it is not there or the vault is not reached.
+    pub async fn size(&self, name: &str) -> Result<u64, VaultError> {
+        check_name(name)?;
+        let owned_name = name.to_owned();
+        match &self.backend {
+            Backend::Local(dir) => self.run_blocking(dir, move |dir| dir.size(&owned_name)).await,
+            Backend::S3(bucket) => bucket.size(name).await,
+        }
+    }
+
+    /// A file as it is stored, or a part of it; what of `range` is behind its end is left out.
+    ///
+    /// # Errors
+    /// When it is not there or the vault is not reached; what happens later is an item of the stream.
+    pub async fn read(&self, name: &str, range: Option<Range<u64>>) -> Result<FileStream, VaultError> {
+        check_name(name)?;
+        let owned_name = name.to_owned();
+        match &self.backend {
+            Backend::Local(dir) => {
+                let (file, total) = self.run_blocking(dir, move |dir| dir.open(&owned_name)).await?;
+                let range = clamp(range, total);
+                let bytes = range.end - range.start;
+                Ok(FileStream { bytes, total, stream: local::chunks(file, name, range) })
+            }
+            Backend::S3(bucket) => {
+                let range = match range {
+                    None => None,
+                    Some(range) => {
+                        // Stores refuse to read nothing, and some a range that ends behind the end.
+                        let total = bucket.size(name).await?;
+                        let range = clamp(Some(range), total);
+                        if range.is_empty() {
+                            return Ok(FileStream { bytes: 0, total, stream: stream::empty().boxed() });
+                        }
+                        Some(range)
+                    }
+                };
+                let s3::ObjectStream { bytes, total, stream } = bucket.read(name, range).await?;
+                Ok(FileStream { bytes, total, stream })
+            }
+        }
+    }
+
+    /// The content of a file, decrypted where its name ends in `.age`.
+    ///
+    /// # Errors
+    /// When it is not there, cannot be decrypted, or the vault is not reached; what happens later is an item of the stream.
+    pub async fn read_plain(&self, name: &str) -> Result<ByteStream, VaultError> {
+        let identity = match (names::is_encrypted(name), &self.identity) {
+            (false, _) => None,
+            (true, Some(identity)) => Some(identity),
+            (true, None) => return Err(VaultError::NoIdentity { name: name.to_owned() }),
+        };
+        let stream = self.read(name, None).await?.stream;
+        match identity {
+            Some(identity) => encryption::decrypt(name, identity, stream).await,
+            None => Ok(stream),
+        }
+    }
+
+    /// All files of the vault by name, without what is still being written.
+    ///
+    /// # Errors
+    /// When the vault is not reached or not allowed.
+    pub async fn list(&self) -> Result<Vec<VaultEntry>, VaultError> {
+        let files = match &self.backend {
+            Backend::Local(dir) => self.run_blocking(dir, |dir| dir.list()).await?,
+            Backend::S3(bucket) => bucket.list().await?,
+        };
+        let complete = files.into_iter().filter(|(name, _)| names::is_safe(name));
+        let mut entries: Vec<VaultEntry> = complete.map(|(name, bytes)| VaultEntry { name, bytes }).collect();
+        entries.sort_unstable();
+        Ok(entries)
+    }
+
+    /// Deletes a file; well if it is not there. Whoever reads it from a local vault reads on to its end.
+    ///
+    /// # Errors
+    /// When the vault is not reached or not allowed.
+    pub async fn delete(&self, name: &str) -> Result<(), VaultError> {
+        check_name(name)?;
+        let owned_name = name.to_owned();
+        match &self.backend {
+            Backend::Local(dir) => self.run_blocking(dir, move |dir| dir.delete(&owned_name)).await,
+            Backend::S3(bucket) => bucket.delete(name).await,
+        }
+    }
+
+    /// Deletes a snapshot with what is beside it. The manifest goes last: as long as it is there, a second try knows what to do.
+    ///
+    /// # Errors
+    /// As `delete`; calling it again goes on.
+    pub async fn delete_bundle(&self, snapshot: &str) -> Result<(), VaultError> {
+        self.delete(snapshot).await?;
+        self.delete(&names::configurations(snapshot)).await?;
+        self.delete(&names::manifest(snapshot)).await
+    }
+
+    /// Removes what a killed console left in the vault, and names it. Only to be called while no writer of this vault is open. What is
+    /// left in a bucket are invisible parts, which a rule of the bucket for incomplete multipart uploads removes: another console may be
+    /// uploading there.
+    ///
+    /// # Errors
+    /// When the vault is not reached or not allowed. A local folder that was never made is clean.
+    pub async fn clean_up(&self) -> Result<Vec<String>, VaultError> {
+        match &self.backend {
+            Backend::Local(dir) => {
+                self.run_blocking(dir, |dir| if dir.0.exists() { dir.clean_up() } else { Ok(Vec::new()) }).await
+            }
+            Backend::S3(_) => Ok(Vec::new()),
+        }
+    }
+
+    pub(crate) async fn run_blocking<T: Send + 'static>(
+        &self,
+        dir: &LocalDir,
+        job: impl FnOnce(&LocalDir) -> Result<T, VaultError> + Send + 'static,
+    ) -> Result<T, VaultError> {
+        let dir = dir.clone();
+        let result = spawn_blocking(move || job(&dir)).await;
+        result.unwrap_or_else(|_| Err(VaultError::Source { message: "the console is shutting down".into() }))
+    }
+}
+
+fn clamp(range: Option<Range<u64>>, total: u64) -> Range<u64> {
+    let Range { start, end } = range.unwrap_or(0..total);
+    let end = end.min(total);
+    start.min(end)..end
+}
+
+fn check_name(name: &str) -> Result<(), VaultError> {
+    if names::is_safe(name) {
+        return Ok(());
+    }
+    let message = "File names in backup storage must start with a letter or digit, and contain only letters, digits, \
+         dots, dashes and underscores";
+    Err(VaultError::Setting { field: "name", message: message.into() })
+}

@@ -1,0 +1,215 @@
+//! The audit trail as a file. Invariant: a file holds the rows that its filter finds, oldest first, up to the newest one there was
+//! when it was begun (its own row included), as its reader may see them; a cell of a CSV file is never a formula.
+
+use crate::{
+    audit::{Audit, AuditDraft},
+    error::{CoreError, chain},
+    permit::{Permit, act},
+};
+use quorate_domain::audit::{AuditEvent, AuditFilter};
+use quorate_store::{AuditRedaction, Store};
+use std::{borrow::Cow, io, str::FromStr};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+/// Rows of one part of a file.
+const ROWS_PER_CHUNK: u32 = 1000;
+/// Parts that are made before somebody takes them.
+const BUFFERED_CHUNKS: usize = 2;
+const HEADER: [&str; 9] = ["seq", "at", "actor", "source", "action", "object", "outcome", "detail", "hash"];
+
+/// How a file is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AuditFormat {
+    /// For spreadsheets, with a line of names; times as RFC 3339.
+    Csv,
+    /// One JSON object a line, as the API shows rows.
+    Ndjson,
+}
+
+impl AuditFormat {
+    /// The ending of its name.
+    pub fn extension(self) -> &'static str {
+        match self {
+            Self::Csv => "csv",
+            Self::Ndjson => "ndjson",
+        }
+    }
+
+    /// What it is to HTTP.
+    pub fn content_type(self) -> &'static str {
+        match self {
+            Self::Csv => "text/csv; charset=utf-8; header=present",
+            Self::Ndjson => "application/x-ndjson",
+        }
+    }
+}
+
+impl FromStr for AuditFormat {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "csv" => Ok(Self::Csv),
+            "ndjson" => Ok(Self::Ndjson),
+            _ => Err("The format must be csv or ndjson"),
+        }
+    }
+}
+
+/// The parts of a file in order. After an error the file is not whole.
+pub type AuditExportStream = ReceiverStream<io::Result<Vec<u8>>>;
+
+impl Audit {
+    /// Begins to write the rows that `filter` finds; the rest is written as it is taken.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn export_audit(
+        &self,
+        permit: &Permit<act::ViewAudit>,
+        filter: &AuditFilter,
+        format: AuditFormat,
+    ) -> Result<AuditExportStream, CoreError> {
+        let filter_text = filter.describe();
+        let detail = if filter_text.is_empty() { "all records" } else { filter_text.as_str() };
+        self.record(AuditDraft::by(permit.actor(), "audit.export", format.extension()).detail(detail)).await?;
+        let last_seq = self.store.audit_head().await?.map_or(0, |(seq, _)| seq);
+        let (sender, receiver) = mpsc::channel(BUFFERED_CHUNKS);
+        let (store, filter, redaction) = (self.store.clone(), filter.clone(), super::redaction_for(permit.actor()));
+        tokio::spawn(async move {
+            if let Err(error) = write_chunks(&store, &filter, redaction.as_ref(), last_seq, format, &sender).await {
+                tracing::warn!(error = chain(&error), "audit log export failed");
+                // Whoever takes the file may be gone; nobody else needs to know.
+                let _ = sender.send(Err(io::Error::other("cannot read the rest of the audit log"))).await;
+            }
+        });
+        Ok(ReceiverStream::new(receiver))
+    }
+}
+
+async fn write_chunks(
+    store: &Store,
+    filter: &AuditFilter,
+    redaction: Option<&AuditRedaction>,
+    last_seq: i64,
+    format: AuditFormat,
+    sender: &mpsc::Sender<io::Result<Vec<u8>>>,
+) -> Result<(), CoreError> {
+    let write_error = |error: io::Error| CoreError::caused("cannot write the audit log export", error);
+    let mut after = 0;
+    let mut chunk = if format == AuditFormat::Csv {
+        encode_csv(&[HEADER.map(Cow::Borrowed)]).map_err(write_error)?
+    } else {
+        Vec::new()
+    };
+    loop {
+        let rows = store.audit_after(filter, redaction, (after, last_seq), ROWS_PER_CHUNK).await?;
+        chunk.extend(encode_rows(&rows, format).map_err(write_error)?);
+        let has_more = rows.len() == ROWS_PER_CHUNK as usize;
+        after = rows.last().map_or(after, |row| row.seq);
+        if sender.send(Ok(std::mem::take(&mut chunk))).await.is_err() || !has_more {
+            return Ok(());
+        }
+    }
+}
+
+/// Rows as they stand in a file.
+fn encode_rows(rows: &[AuditEvent], format: AuditFormat) -> io::Result<Vec<u8>> {
+    match format {
+        AuditFormat::Csv => encode_csv(&rows.iter().map(csv_cells).collect::<Vec<_>>()),
+        AuditFormat::Ndjson => encode_ndjson(rows),
+    }
+}
+
+/// One JSON object a line.
+pub(super) fn encode_ndjson(rows: &[AuditEvent]) -> io::Result<Vec<u8>> {
+    let mut text = Vec::new();
+    for row in rows {
+        serde_json::to_writer(&mut text, row)?;
+        text.push(b'\n');
+    }
+    Ok(text)
+}
+
+fn csv_cells(row: &AuditEvent) -> [Cow<'_, str>; 9] {
+    [
+        row.seq.to_string().into(),
+        row.at.to_rfc3339().into(),
+        escape_formula(&row.actor),
+        escape_formula(&row.source),
+        escape_formula(&row.action),
+        escape_formula(&row.object),
+        row.outcome.as_str().into(),
+        escape_formula(&row.detail),
+        row.hash.as_str().into(),
+    ]
+}
+
+/// Text that a spreadsheet takes for text: names are chosen by others, and one such as `=HYPERLINK(…)` would be run.
+fn escape_formula(text: &str) -> Cow<'_, str> {
+    if text.starts_with(['=', '+', '-', '@', '\t', '\r', '\n']) { format!("'{text}").into() } else { text.into() }
+}
+
+fn encode_csv(lines: &[[Cow<'_, str>; 9]]) -> io::Result<Vec<u8>> {
+    // A spreadsheet that also splits at semicolons or tabs would find new cells, and formulas, in unquoted text.
+    let mut writer = csv::WriterBuilder::new()
+        .quote_style(csv::QuoteStyle::Always)
+        .terminator(csv::Terminator::CRLF)
+        .from_writer(Vec::new());
+    for line in lines {
+        writer.write_record(line.iter().map(|cell| cell.as_bytes()))?;
+    }
+    writer.into_inner().map_err(|error| io::Error::other(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::{Timestamp, audit::AuditOutcome};
+
+    fn row(object: &str, detail: &str) -> AuditEvent {
+        AuditEvent {
+            seq: 7,
+            at: Timestamp(0),
+            actor: "anna".into(),
+            source: "::1".into(),
+            action: "host.add".into(),
+            object: object.into(),
+            outcome: AuditOutcome::Ok,
+            detail: detail.into(),
+            hash: "ab".into(),
+        }
+    }
+
+    #[test]
+    fn csv_cells_escape_formulas_and_separators() {
+        for formula in ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", "\r=1"] {
+            let text = encode_rows(&[row(formula, "a,b \"c\"")], AuditFormat::Csv).expect("written");
+            let mut reader = csv::ReaderBuilder::new().has_headers(false).from_reader(text.as_slice());
+            let records: Vec<_> = reader.records().map(|line| line.expect("a line")).collect();
+            assert_eq!(records.len(), 1, "{formula:?}");
+            assert_eq!((&records[0][5], &records[0][7]), (format!("'{formula}").as_str(), "a,b \"c\""));
+            assert_eq!(records[0].len(), HEADER.len());
+        }
+        assert_eq!(escape_formula("lab-1"), "lab-1");
+    }
+
+    #[test]
+    fn every_cell_is_quoted() {
+        let text = encode_rows(&[row("a;=1+1", "b\t=2")], AuditFormat::Csv).expect("written");
+        let text = String::from_utf8(text).expect("UTF-8");
+        assert!(text.ends_with(",\"anna\",\"::1\",\"host.add\",\"a;=1+1\",\"ok\",\"b\t=2\",\"ab\"\r\n"), "{text}");
+    }
+
+    #[test]
+    fn ndjson_lines_match_the_api_format() {
+        let text = encode_rows(&[row("a", ""), row("b", "")], AuditFormat::Ndjson).expect("written");
+        let parsed: Vec<AuditEvent> = text
+            .split(|byte| *byte == b'\n')
+            .filter(|line| !line.is_empty())
+            .map(|line| serde_json::from_slice(line).expect("a row"))
+            .collect();
+        assert_eq!(parsed, [row("a", ""), row("b", "")]);
+    }
+}

@@ -1,0 +1,175 @@
+//! Verifies the content of a new snapshot in a temporary etcd; restores and drills compare against the result. Failures
+//! are retried with backoff, unless etcd rejects the snapshot or no known login works.
+
+use crate::{
+    backups::{Backups, snapshots::locked, storage::vault_problem, temporary_etcd::TempEtcdFailure},
+    error::{CoreError, chain},
+};
+use quorate_backup_storage::names;
+use quorate_domain::{
+    SecretId,
+    ids::SnapshotId,
+    operation::OperationState,
+    snapshots::{Manifest, Snapshot, SnapshotOrigin},
+};
+use quorate_etcd::ContentAt;
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::Instant;
+
+/// How long it takes until one is tried again for the first time, and at most: what is in the way (programs that cannot be had, a full disk)
+/// takes a person.
+const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(600);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(24 * 3600);
+/// The setting that says which snapshots wait for a login.
+const LOGIN_FAILURES_SETTING: &str = "snapshots_without_login";
+
+/// With which access of its cluster each was tried.
+type LoginFailures = BTreeMap<SnapshotId, Option<SecretId>>;
+
+/// How long after so many tries without success.
+fn retry_delay(attempts: u32) -> Duration {
+    INITIAL_RETRY_DELAY.saturating_mul(1 << attempts.saturating_sub(1).min(16)).min(MAX_RETRY_DELAY)
+}
+
+impl Backups {
+    /// Goes through a snapshot that has become good, some time soon, and notes what is in it.
+    pub(crate) fn check_content_soon(&self, id: &SnapshotId) {
+        if !self.is_running() {
+            return;
+        }
+        if !locked(&self.temp_etcds.queued_checks).insert(id.clone()) {
+            return;
+        }
+        let (service, id, stop) = (self.clone(), id.clone(), self.stop.clone());
+        self.temp_etcds.tasks.spawn(stop.run_until_cancelled_owned(async move {
+            if let Err(error) = service.check_content(&id).await {
+                tracing::warn!(snapshot = %id, error = chain(&error), "cannot record the content of a snapshot");
+            }
+            locked(&service.temp_etcds.queued_checks).remove(&id);
+        }));
+    }
+
+    /// Goes through what nobody has gone through yet, newest first: what an ended console left, what could be decrypted only now, and what
+    /// did not work before, once its pause is over.
+    pub(crate) async fn check_unverified_snapshots(&self) -> Result<(), CoreError> {
+        let mut unverified = self.store.unverified_snapshots().await?;
+        self.skip_login_failures(&mut unverified).await?;
+        let due: Vec<SnapshotId> = {
+            let (now, mut retries) = (Instant::now(), locked(&self.temp_etcds.retries));
+            retries.retain(|id, _| unverified.iter().any(|row| row.id == *id));
+            let due = |row: &&Snapshot| retries.get(&row.id).is_none_or(|(_, at)| *at <= now);
+            unverified.iter().filter(due).map(|row| row.id.clone()).collect()
+        };
+        due.iter().for_each(|id| self.check_content_soon(id));
+        Ok(())
+    }
+
+    /// Takes out those that wait for a login, unless their cluster has another access by now.
+    async fn skip_login_failures(&self, unverified: &mut Vec<Snapshot>) -> Result<(), CoreError> {
+        let waiting: LoginFailures = self.store.setting(LOGIN_FAILURES_SETTING).await?.unwrap_or_default();
+        for (id, tried) in waiting {
+            let Some(index) = unverified.iter().position(|row| row.id == id) else { continue };
+            let current = self.snapshot_credentials_id(&unverified[index]).await?;
+            if current.is_none() || current == tried {
+                unverified.remove(index);
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps, also for the next console, that one was tried in vain with this access. Those that need none any more are forgotten.
+    async fn store_login_failure(&self, id: &SnapshotId, tried: Option<SecretId>) -> Result<(), CoreError> {
+        let unverified = self.store.unverified_snapshots().await?;
+        let mut tx = self.store.begin().await?;
+        let mut waiting: LoginFailures = tx.setting(LOGIN_FAILURES_SETTING).await?.unwrap_or_default();
+        waiting.retain(|snapshot_id, _| unverified.iter().any(|row| row.id == *snapshot_id));
+        waiting.insert(id.clone(), tried);
+        tx.set_setting(LOGIN_FAILURES_SETTING, &waiting).await?;
+        tx.commit().await?;
+        Ok(())
+    }
+
+    async fn check_content(&self, id: &SnapshotId) -> Result<(), CoreError> {
+        let snapshot = self.snapshot_row(id).await?;
+        // Without an identity nobody looks into it; its row says so.
+        if snapshot.unreadable_reason().is_some() {
+            return Ok(());
+        }
+        // A restore needs this machine's disk and processors while its cluster is down: what it saved is among what is left afterwards.
+        if let SnapshotOrigin::Operation { operation } = &snapshot.origin
+            && self.store.operation_state(operation).await? == Some(OperationState::Running)
+        {
+            return Ok(());
+        }
+        let access = self.snapshot_credentials_id(&snapshot).await?;
+        let result = self.restore_and_read(&snapshot).await;
+        if result.is_err() {
+            let mut retries = locked(&self.temp_etcds.retries);
+            let attempts = retries.get(id).map_or(1, |(attempts, _)| attempts + 1);
+            retries.insert(id.clone(), (attempts, Instant::now() + retry_delay(attempts)));
+        }
+        if result.as_ref().is_err_and(|failure| failure.login_failed) {
+            self.store_login_failure(id, access).await?;
+        }
+        self.record_content(&snapshot, result.as_ref().map(|result| &result.content_at)).await?;
+        // An older one stayed for as long as nobody knew what is in this one.
+        self.apply_retention_after(&snapshot).await;
+        Ok(())
+    }
+
+    /// Notes that etcd would not take a snapshot.
+    pub(super) async fn record_rejected_snapshot(&self, snapshot: &Snapshot, reason: &str) {
+        let failure = TempEtcdFailure { reason: reason.to_owned(), rejected_by_etcd: true, login_failed: false };
+        if let Err(error) = self.record_content(snapshot, Err(&failure)).await {
+            tracing::warn!(
+                snapshot = snapshot.name,
+                error = chain(&error),
+                "cannot record that etcd rejected a snapshot"
+            );
+        }
+    }
+
+    /// Writes down what was found in a snapshot, or why it could not be gone through; what lies beside it in its vault says the same.
+    pub(super) async fn record_content(
+        &self,
+        snapshot: &Snapshot,
+        result: Result<&ContentAt, &TempEtcdFailure>,
+    ) -> Result<(), CoreError> {
+        let mut tx = self.store.begin().await?;
+        match result {
+            Ok(at) => tx.set_snapshot_content(&snapshot.id, Some(at.revision), Some(&at.content), "").await?,
+            Err(TempEtcdFailure { reason, rejected_by_etcd: true, .. }) => {
+                tx.mark_snapshot_refused(&snapshot.id, &format!("The snapshot cannot be restored: {reason}")).await?;
+            }
+            Err(TempEtcdFailure { reason, .. }) => {
+                let problem = format!("The snapshot's content could not be verified: {reason}");
+                tx.set_snapshot_content(&snapshot.id, None, None, &problem).await?;
+            }
+        }
+        tx.commit().await?;
+        let snapshot = self.publish_snapshot(&snapshot.id).await?;
+        let storage = self.open_storage(&self.vault_row(&snapshot.vault).await?).await?;
+        let name = names::manifest(&snapshot.name);
+        let existing: Option<Manifest> = storage.get_json(&name).await.map_err(vault_problem)?;
+        // A place without one is not the vault (any more): what would be written there would stand for it.
+        let Some(Manifest { configurations, .. }) = existing else { return Ok(()) };
+        let manifest = Manifest { snapshot, configurations };
+        storage.put_json(&name, &manifest).await.map_err(vault_problem)?;
+        if self.store.snapshot(&manifest.snapshot.id).await?.is_none() {
+            // It was deleted meanwhile, with all that lay beside it.
+            storage.delete(&name).await.map_err(vault_problem)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_delay_doubles_up_to_the_maximum() {
+        assert_eq!([1, 2, 3].map(|attempts| retry_delay(attempts).as_secs() / 60), [10, 20, 40]);
+        assert_eq!((retry_delay(9), retry_delay(u32::MAX)), (MAX_RETRY_DELAY, MAX_RETRY_DELAY));
+    }
+}

@@ -1,0 +1,142 @@
+//! Enforces the size budget of backup storage, before the first byte and again when the size is known, and chooses file
+//! names.
+
+use crate::{backups::Backups, error::CoreError};
+use quorate_backup_storage::{Vault as Storage, VaultError, names};
+use quorate_domain::{
+    Problem, ProblemKind, SnapshotId, Timestamp,
+    json_u64::JsonU64,
+    snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, Vault},
+};
+
+/// How many names are tried for snapshots of one second.
+const MAX_NAME_ATTEMPTS: i64 = 60;
+
+/// Refuses `bytes` more where the budget has no room for them.
+pub(super) fn check_budget(vault: &Vault, bytes: u64) -> Result<(), CoreError> {
+    let Some(budget) = vault.budget else { return Ok(()) };
+    if vault.used.0.saturating_add(bytes) <= budget.0 {
+        return Ok(());
+    }
+    let (used, budget) = (mebibytes(vault.used.0), mebibytes(budget.0));
+    let title = format!(
+        "Backup storage {} has a size limit of {budget} MiB: {used} MiB used, {} MiB more needed",
+        vault.name,
+        mebibytes(bytes)
+    );
+    Err(Problem::new(ProblemKind::Conflict, title)
+        .with_detail("Delete snapshots, reduce a schedule's retention, or raise the size limit.")
+        .into())
+}
+
+/// Rounded up: what is a little too much must not read as if it fitted.
+fn mebibytes(bytes: u64) -> u64 {
+    bytes.div_ceil(1 << 20)
+}
+
+/// The manifest that lies in a vault beside a snapshot, if it is this one's: another console, or another vault of the same place, may
+/// keep something under the same name.
+pub(super) async fn own_manifest(
+    storage: &Storage,
+    id: &SnapshotId,
+    name: &str,
+) -> Result<Option<Manifest>, VaultError> {
+    let manifest = read_manifest(storage, name).await?;
+    Ok(manifest.filter(|manifest| manifest.snapshot.id == *id))
+}
+
+async fn read_manifest(storage: &Storage, name: &str) -> Result<Option<Manifest>, VaultError> {
+    match storage.get_json(&names::manifest(name)).await {
+        Err(VaultError::Corrupt { .. }) => Ok(None),
+        read => read,
+    }
+}
+
+/// Deletes what a vault has of a snapshot. What another console, or another vault of the same place, keeps under its name stays: the
+/// manifest says whose it is.
+pub(super) async fn delete_own_files(storage: &Storage, id: &SnapshotId, name: &str) -> Result<(), VaultError> {
+    if read_manifest(storage, name).await?.is_some_and(|manifest| manifest.snapshot.id != *id) {
+        return Ok(());
+    }
+    storage.delete_bundle(name).await
+}
+
+impl Backups {
+    /// A snapshot of which there is nothing yet, of no cluster that is under management, under a name of its own.
+    pub(super) async fn new_snapshot_record(
+        &self,
+        vault: &Vault,
+        cluster_name: String,
+        at: Timestamp,
+        (actor, origin): (String, SnapshotOrigin),
+    ) -> Result<Snapshot, CoreError> {
+        let encrypted = vault.recipient.is_some();
+        Ok(Snapshot {
+            id: SnapshotId::from_random(self.random()),
+            vault: vault.id.clone(),
+            cluster: None,
+            roles_of: None,
+            name: self.free_name(vault, &cluster_name, at, encrypted).await?,
+            cluster_name,
+            state: SnapshotState::Taking,
+            at,
+            actor,
+            origin,
+            member: String::new(),
+            etcd_cluster: String::new(),
+            version: None,
+            revision: None,
+            bytes: JsonU64(0),
+            expected: JsonU64(0),
+            sha256: String::new(),
+            etcd_checksum_valid: None,
+            content: None,
+            encrypted,
+            locked: false,
+            rejected_by_etcd: false,
+            alarms: None,
+            omits_v2_data: false,
+            protected: false,
+            problem: String::new(),
+        })
+    }
+
+    /// A name that no snapshot of the vault has, nor had when it failed.
+    async fn free_name(
+        &self,
+        vault: &Vault,
+        cluster: &str,
+        at: Timestamp,
+        encrypted: bool,
+    ) -> Result<String, CoreError> {
+        for offset_seconds in 0..MAX_NAME_ATTEMPTS {
+            let name = names::snapshot(at.plus_millis(offset_seconds * 1000), cluster, encrypted);
+            if self.store.snapshot_named(&vault.id, &name).await?.is_none() {
+                return Ok(name);
+            }
+        }
+        Err(CoreError::conflict("Too many snapshots were started in the last minute; retry in a minute"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::json_u64::JsonU64;
+
+    #[test]
+    fn budget_is_enforced_exactly_and_reported_in_mib() {
+        let mut vault = Vault {
+            budget: Some(JsonU64(10 << 20)),
+            used: JsonU64(6 << 20),
+            snapshots: 1,
+            at: Timestamp(0),
+            ..quorate_domain::fixtures::vault()
+        };
+        assert!(check_budget(&vault, 4 << 20).is_ok());
+        let problem = check_budget(&vault, (4 << 20) + 1).map_err(Problem::from).expect_err("too much");
+        assert_eq!(problem.title, "Backup storage disk has a size limit of 10 MiB: 6 MiB used, 5 MiB more needed");
+        vault.budget = None;
+        assert!(check_budget(&vault, u64::MAX).is_ok());
+    }
+}

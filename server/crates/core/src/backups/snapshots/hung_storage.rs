@@ -1,0 +1,127 @@
+//! Handles backup storage that hangs, such as an NFS mount without its server. A blocked thread cannot be cancelled, so
+//! the wait is bounded and nothing else starts there until it returns.
+
+use crate::{
+    backups::Backups,
+    error::{CoreError, chain},
+};
+use quorate_domain::{
+    Problem, SnapshotId,
+    snapshots::{Snapshot, Vault, VaultLocation},
+};
+use std::time::Duration;
+use tokio::{task::JoinHandle, time::timeout};
+
+/// How long a disk may go without a byte, and so many bytes a second are the slowest that is waited for: the last sync tells nothing on
+/// its way.
+const BASE_STALL_TIMEOUT: Duration = Duration::from_secs(300);
+const MIN_BYTES_PER_SECOND: u64 = 5 << 20;
+
+/// What a task is said to have come to that broke.
+pub(super) const TASK_FAILED_MESSAGE: &str = "Internal error; see the console's log";
+
+/// How long a snapshot of about so many bytes may show nothing new.
+pub(super) fn stall_timeout(bytes: u64) -> Duration {
+    BASE_STALL_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND)
+}
+
+impl Backups {
+    /// What came of taking a snapshot, or that its vault does not answer. Stores have deadlines of their own.
+    pub(super) async fn wait_unless_stalled(
+        &self,
+        id: &SnapshotId,
+        vault: &Vault,
+        stall_limit: Duration,
+        mut task: JoinHandle<Result<Snapshot, String>>,
+    ) -> Result<Snapshot, String> {
+        if !matches!(vault.location, VaultLocation::Local { .. }) {
+            return task.await.unwrap_or_else(|_| Err(TASK_FAILED_MESSAGE.into()));
+        }
+        let mut last_bytes = 0;
+        loop {
+            if let Ok(result) = timeout(stall_limit, &mut task).await {
+                return result.unwrap_or_else(|_| Err(TASK_FAILED_MESSAGE.into()));
+            }
+            match self.snapshot_row(id).await {
+                Ok(row) if row.bytes.0 == last_bytes => break,
+                Ok(row) => last_bytes = row.bytes.0,
+                // Nobody knows how far it is.
+                Err(error) => {
+                    tracing::warn!(snapshot = %id, error = chain(&error), "cannot read the progress of a snapshot")
+                }
+            }
+        }
+        let message = Problem::from(self.vault_suspended_error(vault)).title;
+        if let Err(error) = self.suspend_until_task_ends(vault, &message, task).await {
+            tracing::warn!(
+                vault = vault.name,
+                error = chain(&error),
+                "cannot record that backup storage is not responding"
+            );
+        }
+        Err(message)
+    }
+
+    /// What hangs there takes away what it wrote once the disk answers; then the vault is open again. One thread or two stay until then for
+    /// each snapshot that was on its way.
+    async fn suspend_until_task_ends(
+        &self,
+        vault: &Vault,
+        message: &str,
+        task: JoinHandle<Result<Snapshot, String>>,
+    ) -> Result<(), CoreError> {
+        let guard = self.suspend_vault(&vault.id)?;
+        tokio::spawn(async move {
+            let _guard = guard;
+            let _ = task.await;
+        });
+        // Operations take another vault, where there is one.
+        self.set_vault_problem(&vault.id, message).await?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{backups::snapshots::locked, testing::test_console};
+    use quorate_domain::{Timestamp, snapshots::SnapshotOrigin};
+    use tokio::{sync::oneshot, task::yield_now};
+
+    #[tokio::test]
+    async fn hung_disk_fails_the_snapshot_and_suspends_the_vault() {
+        let (_dir, console) = test_console().await;
+        let store = &console.store;
+        console.start().await.expect("up");
+        let vault = console.backups.default_vault().await.expect("a vault").vault;
+        let started_by = ("ada".to_owned(), SnapshotOrigin::Manual);
+        let row =
+            console.backups.new_snapshot_record(&vault, "demo".into(), Timestamp(0), started_by).await.expect("a row");
+        let mut tx = store.begin().await.expect("begins");
+        tx.insert_snapshot(&row).await.expect("claimed");
+        tx.commit().await.expect("commits");
+        let (unblock, disk) = oneshot::channel::<()>();
+        let task = tokio::spawn(async move {
+            let _ = disk.await;
+            Err("The snapshot was cancelled".to_owned())
+        });
+        let result = console.backups.wait_unless_stalled(&row.id, &vault, Duration::from_millis(1), task).await;
+        assert_eq!(result, Err("Backup storage local is not responding".into()));
+        assert_eq!(
+            console.backups.default_vault().await.expect("a vault").vault.problem,
+            "Backup storage local is not responding"
+        );
+        let is_suspended = || locked(&console.backups.snapshots.suspended_vaults).contains(&vault.id);
+        assert!(is_suspended());
+        unblock.send(()).expect("it hangs");
+        while is_suspended() {
+            yield_now().await;
+        }
+        console.stop().await;
+    }
+
+    #[test]
+    fn stall_timeout_grows_with_the_snapshot_size() {
+        assert_eq!((stall_timeout(0).as_secs(), stall_timeout(8 << 30).as_secs()), (300, 1938));
+    }
+}

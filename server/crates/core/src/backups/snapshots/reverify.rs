@@ -1,0 +1,145 @@
+//! Verifies a failed snapshot again. It becomes good only if the whole file matches the checksum in its manifest or its
+//! row.
+
+use super::{budget, locked};
+use crate::{
+    audit::AuditDraft,
+    backups::{Backups, storage::vault_problem},
+    error::{CoreError, chain},
+    permit::{Permit, act},
+};
+use quorate_backup_storage::{Vault as Storage, VaultError, names};
+use quorate_domain::{
+    Problem, ProblemKind, SnapshotId,
+    json_u64::JsonU64,
+    live::LiveMessage,
+    snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState},
+};
+
+/// What a row says while it is looked at.
+const BEING_CHECKED: &str = "Verification in progress; if this status persists, verify the snapshot again";
+
+/// While it lives, a snapshot is being checked.
+struct VerificationGuard(Backups, SnapshotId);
+
+impl Drop for VerificationGuard {
+    fn drop(&mut self) {
+        locked(&self.0.snapshots.verifying).remove(&self.1);
+    }
+}
+
+impl Backups {
+    /// Begins to read a failed snapshot from its vault, to its end; it is good again if it is whole. Answers its row as it is meanwhile;
+    /// tabs are told what came of it.
+    ///
+    /// # Errors
+    /// `Conflict` for one that did not fail or is being checked, when its vault is not there, or when it cannot be decrypted;
+    /// `NotFound`.
+    pub async fn check_snapshot(
+        &self,
+        permit: &Permit<act::ManageSnapshots>,
+        id: &SnapshotId,
+    ) -> Result<Snapshot, CoreError> {
+        let row = self.snapshot_for(permit, id).await?;
+        if row.state != SnapshotState::Failed {
+            return Err(CoreError::conflict(format!(
+                "{} has not failed; only failed snapshots can be verified again",
+                row.name
+            )));
+        }
+        let vault = self.vault_row(&row.vault).await?;
+        let storage = self.open_storage(&vault).await?;
+        if row.encrypted && !storage.can_decrypt() {
+            let problem = Problem::new(ProblemKind::Conflict, format!("Cannot decrypt {}", row.name));
+            return Err(problem
+                .with_detail(
+                    "Add the age identity to the backup storage first. The checksum covers the decrypted content.",
+                )
+                .into());
+        }
+        self.require_vault_of(&row, &vault.vault, &storage).await?;
+        if !locked(&self.snapshots.verifying).insert(id.clone()) {
+            return Err(CoreError::conflict(format!("{} is already being verified", row.name)));
+        }
+        let guard = VerificationGuard(self.clone(), id.clone());
+        let reading = self.hold_snapshot(id)?;
+        let mut tx = self.store.begin().await?;
+        tx.fail_snapshot(id, BEING_CHECKED).await?;
+        AuditDraft::by(permit.actor(), "snapshot.check", &row.name).write(&mut tx, self.clock.now()).await?;
+        // Read and published before the task starts, so that the task's result cannot come first.
+        let in_progress = tx.snapshot(id).await?.ok_or_else(|| CoreError::not_found("snapshot", id))?;
+        tx.commit().await?;
+        self.publish(LiveMessage::Snapshot { snapshot: Box::new(in_progress.clone()) });
+        let (service, stop) = (self.clone(), self.stop.clone());
+        tokio::spawn(stop.run_until_cancelled_owned(async move {
+            let _reading = reading;
+            if let Err(error) = service.run_verification(&row, &storage, guard).await {
+                tracing::warn!(
+                    snapshot = row.name,
+                    error = chain(&error),
+                    "cannot record the result of a snapshot verification"
+                );
+            }
+        }));
+        Ok(in_progress)
+    }
+
+    async fn run_verification(
+        &self,
+        row: &Snapshot,
+        storage: &Storage,
+        guard: VerificationGuard,
+    ) -> Result<(), CoreError> {
+        let result = verify_file(row, storage).await;
+        let mut tx = self.store.begin().await?;
+        // Whoever deletes it waits; whoever forgets it does not.
+        if tx.snapshot(&row.id).await?.is_none() {
+            return Ok(());
+        }
+        match &result {
+            Ok(good) => {
+                tx.mark_snapshot_good_again(good).await?;
+                // Of an upload that never was good, only its manifest says for which cluster it came.
+                if let (SnapshotOrigin::Upload, Some(cluster)) = (&good.origin, &good.cluster) {
+                    super::ignore_not_found(tx.assign_snapshot(&good.id, cluster).await)?;
+                }
+            }
+            Err(error) => tx.fail_snapshot(&row.id, &error.to_string()).await?,
+        }
+        // Before the commit, so that a caller who sees the result can start another check.
+        drop(guard);
+        tx.commit().await?;
+        let updated = self.publish_snapshot(&row.id).await?;
+        if result.is_ok() {
+            self.rewrite_manifest(&updated, storage).await?;
+            if updated.content.is_none() {
+                self.check_content_soon(&updated.id);
+            }
+        }
+        Ok(())
+    }
+
+    /// What lies beside it says the same as its row.
+    async fn rewrite_manifest(&self, snapshot: &Snapshot, storage: &Storage) -> Result<(), CoreError> {
+        let existing = budget::own_manifest(storage, &snapshot.id, &snapshot.name).await.map_err(vault_problem)?;
+        let configurations = existing.and_then(|manifest| manifest.configurations);
+        let manifest = Manifest { snapshot: snapshot.clone(), configurations };
+        storage.put_json(&names::manifest(&snapshot.name), &manifest).await.map_err(vault_problem)
+    }
+}
+
+/// The snapshot as it is when it is good; why it is not, else.
+async fn verify_file(row: &Snapshot, storage: &Storage) -> Result<Snapshot, VaultError> {
+    let manifest = budget::own_manifest(storage, &row.id, &row.name).await?.map(|manifest| manifest.snapshot);
+    let expected = manifest.filter(Snapshot::is_good).or_else(|| (!row.sha256.is_empty()).then(|| row.clone()));
+    let Some(expected) = expected else {
+        let detail =
+            "the manifest is missing, so the expected checksum is unknown; delete the snapshot and take a new one"
+                .to_owned();
+        return Err(VaultError::Corrupt { name: row.name.clone(), reason: detail });
+    };
+    let written = storage.verify(&row.name, &expected.sha256).await?;
+    let bytes = JsonU64(written.bytes);
+    let alarms = written.alarms.or_else(|| expected.alarms.clone());
+    Ok(Snapshot { id: row.id.clone(), state: SnapshotState::Good, bytes, expected: bytes, alarms, ..expected })
+}

@@ -1,0 +1,47 @@
+//! Records each cluster's revision once a minute, for calculating a revision bump. Only a member of a quorum is used,
+//! because an isolated member reports an old revision.
+
+use crate::{backups::Backups, error::CoreError, jobs::Jobs};
+use quorate_domain::{
+    cluster::{ClusterView, Reachability},
+    json_u64::JsonU64,
+};
+use std::time::Duration;
+
+const MARK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The newest revision that a member tells now; none while no majority answers.
+fn revision(view: &ClusterView) -> Option<JsonU64> {
+    if !view.tolerance.has_quorum() {
+        return None;
+    }
+    let reachable = view.members.iter().filter(|member| member.reachability == Reachability::Answering);
+    reachable.filter_map(|member| Some(member.status.as_ref()?.revision)).max().filter(|revision| revision.0 > 0)
+}
+
+impl Backups {
+    pub(crate) fn start_revision_mark_job(&self, jobs: &Jobs) {
+        jobs.every_after("revision_mark", MARK_INTERVAL, MARK_INTERVAL, self, |service| async move {
+            service.mark_revisions().await
+        });
+    }
+
+    /// Notes how far every cluster that answers has come. A running console does so by itself, every minute.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub async fn mark_revisions(&self) -> Result<(), CoreError> {
+        let now = self.clock.now();
+        let revisions: Vec<_> = self.live()?.views();
+        let revisions: Vec<_> = revisions.iter().filter_map(|view| Some((view.id.clone(), revision(view)?))).collect();
+        if revisions.is_empty() {
+            return Ok(());
+        }
+        let mut tx = self.store.begin().await?;
+        for (cluster, revision) in revisions {
+            super::ignore_not_found(tx.mark_revision(&cluster, now, revision).await)?;
+        }
+        tx.commit().await?;
+        Ok(())
+    }
+}

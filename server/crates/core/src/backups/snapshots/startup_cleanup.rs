@@ -1,0 +1,243 @@
+//! What an ended console left, looked through at the next start. Invariant: a snapshot that was whole in its vault is good, also when the
+//! console ended before its row said so; of any other nothing stays; nobody writes into a folder before it was looked through, and
+//! a disk or a store that does not answer keeps no console from starting.
+
+use super::{budget, locked};
+use crate::{
+    audit::AuditDraft,
+    backups::{Backups, storage::vault_problem},
+    error::{CoreError, chain},
+};
+use futures::future::join_all;
+use quorate_backup_storage::{Vault as Storage, VaultError};
+use quorate_domain::{
+    VaultId,
+    snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, VaultLocation},
+};
+use quorate_store::VaultRow;
+use std::{io, os::unix::fs::DirBuilderExt, time::Duration};
+use tokio::time::timeout;
+
+/// How long a start waits for a disk.
+const DISK_TIMEOUT: Duration = Duration::from_secs(5);
+const INTERRUPTED_MESSAGE: &str = "The console stopped while taking the snapshot";
+
+/// While it lives, nobody writes into a vault.
+pub(super) struct CleanupGuard(Backups, VaultId);
+
+impl Drop for CleanupGuard {
+    fn drop(&mut self) {
+        locked(&self.0.snapshots.suspended_vaults).remove(&self.1);
+    }
+}
+
+impl Backups {
+    /// Nobody writes into a vault from now on, until the answer is dropped.
+    pub(super) fn suspend_vault(&self, vault: &VaultId) -> Result<CleanupGuard, CoreError> {
+        locked(&self.snapshots.suspended_vaults).insert(vault.clone());
+        Ok(CleanupGuard(self.clone(), vault.clone()))
+    }
+
+    /// What an ended console was taking is made good or gone. Before anything is taken; stores are asked in the background, and disks
+    /// are waited for a while.
+    pub(crate) async fn clean_up_snapshots(&self) -> Result<(), CoreError> {
+        self.clear_scratch().await?;
+        let (interrupted, mut disks) = (self.store.snapshots_in_progress().await?, Vec::new());
+        for vault in self.store.vaults().await? {
+            let in_vault: Vec<Snapshot> =
+                interrupted.iter().filter(|row| row.vault == vault.vault.id).cloned().collect();
+            if matches!(vault.vault.location, VaultLocation::Local { .. }) {
+                disks.push(self.clean_up_local_vault(vault, in_vault));
+            } else if !in_vault.is_empty() {
+                let (service, stop) = (self.clone(), self.stop.clone());
+                tokio::spawn(
+                    stop.run_until_cancelled_owned(async move { service.clean_up_vault(&vault, &in_vault).await }),
+                );
+            }
+        }
+        join_all(disks).await;
+        Ok(())
+    }
+
+    /// Looks through a folder; answers when that is done, or takes too long. Then it goes on, and rows wait no longer.
+    async fn clean_up_local_vault(&self, vault: VaultRow, interrupted: Vec<Snapshot>) {
+        let Ok(guard) = self.suspend_vault(&vault.vault.id) else { return };
+        let (service, rows, name) = (self.clone(), interrupted.clone(), vault.vault.name.clone());
+        let task = tokio::spawn(async move {
+            let _guard = guard;
+            service.clean_up_vault(&vault, &rows).await;
+        });
+        if timeout(DISK_TIMEOUT, task).await.is_err() {
+            tracing::warn!(vault = name, "backup storage is not responding; writes are suspended until it responds");
+            for row in interrupted {
+                self.fail_interrupted(&row, "the backup storage did not respond at the next start").await;
+            }
+        }
+    }
+
+    async fn clean_up_vault(&self, vault: &VaultRow, interrupted: &[Snapshot]) {
+        let storage = match self.open_storage(vault).await {
+            Ok(storage) => storage,
+            Err(error) => return self.handle_cleanup_error(vault, interrupted, &error).await,
+        };
+        match self.is_vault_present(&vault.vault, &storage).await {
+            Ok(true) => {}
+            Ok(false) => {
+                for row in interrupted {
+                    self.fail_interrupted(row, "the backup storage was not found at the next start").await;
+                }
+                return;
+            }
+            Err(error) => return self.handle_cleanup_error(vault, interrupted, &error).await,
+        }
+        if let Err(error) = storage.clean_up().await {
+            tracing::warn!(
+                vault = vault.vault.name,
+                error = chain(&error),
+                "cannot delete incomplete files from backup storage"
+            );
+        }
+        for row in interrupted {
+            if let Err(error) = self.recover_or_delete(row, &storage).await {
+                self.handle_cleanup_error(vault, std::slice::from_ref(row), &error).await;
+            }
+        }
+    }
+
+    async fn handle_cleanup_error(&self, vault: &VaultRow, interrupted: &[Snapshot], error: &CoreError) {
+        tracing::warn!(
+            vault = vault.vault.name,
+            error = chain(error),
+            "cannot check backup storage for incomplete files"
+        );
+        for row in interrupted {
+            self.fail_interrupted(row, "the backup storage did not respond at the next start").await;
+        }
+    }
+
+    /// Good if all of it is there, else gone.
+    async fn recover_or_delete(&self, row: &Snapshot, storage: &Storage) -> Result<(), CoreError> {
+        if let Some(manifest) = complete_manifest(storage, row).await.map_err(vault_problem)? {
+            return self.recover_snapshot(manifest.snapshot).await;
+        }
+        budget::delete_own_files(storage, &row.id, &row.name).await.map_err(vault_problem)?;
+        self.fail_interrupted(row, "").await;
+        Ok(())
+    }
+
+    /// It ended well, and only its row does not say so.
+    async fn recover_snapshot(&self, good: Snapshot) -> Result<(), CoreError> {
+        let mut tx = self.store.begin().await?;
+        match tx.snapshot(&good.id).await?.map(|row| row.state) {
+            Some(SnapshotState::Taking) => tx.finish_snapshot(&good).await?,
+            // Its vault took its time to answer.
+            Some(SnapshotState::Failed) => tx.mark_snapshot_good_again(&good).await?,
+            Some(SnapshotState::Good) | None => return Ok(()),
+        }
+        if let (SnapshotOrigin::Upload, Some(cluster)) = (&good.origin, &good.cluster) {
+            super::ignore_not_found(tx.assign_snapshot(&good.id, cluster).await)?;
+        }
+        let draft = AuditDraft::by_console("snapshot.take_up", &good.name);
+        draft.detail("the snapshot was complete when the console stopped").write(&mut tx, self.clock.now()).await?;
+        tx.commit().await?;
+        self.snapshots.notify_ended();
+        let good = self.publish_snapshot(&good.id).await?;
+        self.after_success(&good).await;
+        Ok(())
+    }
+
+    /// It came to nothing; `why` more is known, if more is.
+    async fn fail_interrupted(&self, row: &Snapshot, reason: &str) {
+        let message = if reason.is_empty() {
+            INTERRUPTED_MESSAGE.to_owned()
+        } else {
+            format!("{INTERRUPTED_MESSAGE}, and {reason}; verify the snapshot again")
+        };
+        let mark_failed = async {
+            let mut tx = self.store.begin().await?;
+            if tx.snapshot(&row.id).await?.is_some_and(|row| row.state == SnapshotState::Taking) {
+                tx.fail_snapshot(&row.id, &message).await?;
+            }
+            tx.commit().await?;
+            self.snapshots.notify_ended();
+            self.publish_snapshot(&row.id).await
+        };
+        if let Err(error) = mark_failed.await {
+            tracing::warn!(snapshot = row.name, error = chain(&error), "cannot record the result of a snapshot");
+        }
+    }
+
+    /// A console that was killed removed nothing.
+    async fn clear_scratch(&self) -> Result<(), CoreError> {
+        let scratch = self.scratch_dir();
+        let cleared = tokio::task::spawn_blocking(move || {
+            match std::fs::remove_dir_all(&scratch) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+            std::fs::DirBuilder::new().mode(0o700).create(&scratch)
+        });
+        let cleared =
+            cleared.await.map_err(|error| CoreError::caused("the scratch directory cleanup task failed", error))?;
+        cleared.map_err(|error| CoreError::caused("cannot clear the scratch directory", error))
+    }
+}
+
+/// The manifest of a snapshot of which all is there. Its digests were right before it had a name, and it had a name before it had a
+/// manifest: only whether it is still as long is looked at.
+async fn complete_manifest(storage: &Storage, row: &Snapshot) -> Result<Option<Manifest>, VaultError> {
+    let Some(manifest) = budget::own_manifest(storage, &row.id, &row.name).await? else { return Ok(None) };
+    let good = &manifest.snapshot;
+    let size_if_present = |size: Result<u64, VaultError>| match size {
+        Err(VaultError::NotFound { .. }) => Ok(None),
+        size => size.map(Some),
+    };
+    let size_matches = size_if_present(storage.size(&row.name).await)?.is_some_and(|bytes| match good.encrypted {
+        // Encryption adds to it.
+        true => bytes > good.bytes.0,
+        false => bytes == good.bytes.0,
+    });
+    let has_configurations = match &manifest.configurations {
+        Some(name) => size_if_present(storage.size(name).await)?.is_some(),
+        None => true,
+    };
+    Ok((good.is_good() && size_matches && has_configurations).then_some(manifest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::test_console;
+    use quorate_domain::{OperationId, Timestamp};
+
+    #[tokio::test]
+    async fn recovering_an_interrupted_snapshot_wakes_waiting_operations() {
+        let (_dir, console) = test_console().await;
+        let store = &console.store;
+        console.start().await.expect("up");
+        let vault = console.backups.default_vault().await.expect("a vault").vault;
+        let mut ended = console.backups.snapshots.ended.subscribe();
+        for complete in [false, true] {
+            let started_by =
+                ("ada".to_owned(), SnapshotOrigin::Operation { operation: OperationId::from_random([1; 10]) });
+            let row = console
+                .backups
+                .new_snapshot_record(&vault, "demo".into(), Timestamp(0), started_by)
+                .await
+                .expect("a row");
+            let mut tx = store.begin().await.expect("begins");
+            tx.insert_snapshot(&row).await.expect("claimed");
+            tx.commit().await.expect("commits");
+            assert!(!ended.has_changed().expect("the console runs"));
+            if complete {
+                let good = Snapshot { state: SnapshotState::Good, sha256: "ab".into(), ..row };
+                console.backups.recover_snapshot(good).await.expect("good");
+            } else {
+                console.backups.fail_interrupted(&row, "").await;
+            }
+            assert!(ended.has_changed().expect("the console runs"), "it was whole: {complete}");
+            ended.mark_unchanged();
+        }
+        console.stop().await;
+    }
+}

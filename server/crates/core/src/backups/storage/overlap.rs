@@ -1,0 +1,94 @@
+//! Prevents overlapping backup storage, where each would delete the other's unfinished files. Paths are compared with
+//! links resolved.
+
+use crate::{backups::Backups, error::CoreError};
+use futures::future::join_all;
+use quorate_domain::{
+    Problem, VaultId,
+    snapshots::{Vault, VaultLocation},
+};
+use quorate_store::Tx;
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use tokio::{task::spawn_blocking, time::timeout};
+
+/// A disk that does not answer is compared by the name it was given.
+const DISK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Vaults that a place was held against.
+pub(super) struct OverlapCheck(Vec<(VaultId, VaultLocation)>);
+
+impl OverlapCheck {
+    /// Refuses where there are others by now.
+    ///
+    /// # Errors
+    /// `Conflict`; the storage failed.
+    pub(super) async fn ensure_current(&self, tx: &mut Tx) -> Result<(), CoreError> {
+        let current: Vec<_> = tx.vaults().await?.into_iter().map(|row| (row.vault.id, row.vault.location)).collect();
+        if current == self.0 {
+            return Ok(());
+        }
+        Err(CoreError::conflict("The backup storage settings were changed concurrently; review them and retry"))
+    }
+}
+
+impl Backups {
+    /// Refuses a place that another vault has, or that lies within another's or around it.
+    ///
+    /// # Errors
+    /// `Invalid` at the field; the storage failed.
+    pub(super) async fn check_no_overlap(&self, new: &Vault) -> Result<OverlapCheck, CoreError> {
+        let rows = self.store.vaults().await?;
+        let others: Vec<&Vault> = rows.iter().map(|row| &row.vault).filter(|vault| vault.id != new.id).collect();
+        let (place, places) = tokio::join!(
+            canonical_location(&new.location),
+            join_all(others.iter().map(|other| canonical_location(&other.location)))
+        );
+        for (other, other_place) in others.iter().zip(places) {
+            if let Some(field) = place.overlaps(&other_place).or_else(|| new.location.overlaps(&other.location)) {
+                let message = format!(
+                    "This location overlaps backup storage {}, so their files would conflict. Choose another \
+                     location",
+                    other.name
+                );
+                return Err(Problem::field(field, message).into());
+            }
+        }
+        Ok(OverlapCheck(rows.into_iter().map(|row| (row.vault.id, row.vault.location)).collect()))
+    }
+}
+
+/// A place as the disk names it.
+async fn canonical_location(place: &VaultLocation) -> VaultLocation {
+    let VaultLocation::Local { directory } = place else { return place.clone() };
+    let path = PathBuf::from(directory);
+    let result = timeout(DISK_TIMEOUT, spawn_blocking(move || resolve_links(&path))).await;
+    let directory = result.ok().and_then(Result::ok).unwrap_or_else(|| directory.clone());
+    VaultLocation::Local { directory }
+}
+
+/// What there is of a path without links, and the rest of it as it is.
+fn resolve_links(path: &Path) -> String {
+    let existing = path.ancestors().find_map(|ancestor| Some((ancestor, ancestor.canonicalize().ok()?)));
+    let Some((ancestor, real)) = existing else { return path.display().to_string() };
+    let rest = path.strip_prefix(ancestor).unwrap_or(Path::new("")).components();
+    rest.fold(real, |path, part| path.join(part)).display().to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn resolves_links_in_the_parents_of_a_missing_directory() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let real = dir.path().canonicalize().expect("its path");
+        std::fs::create_dir(real.join("disk")).expect("made");
+        std::os::unix::fs::symlink(real.join("disk"), real.join("link")).expect("linked");
+        let text = |path: PathBuf| path.display().to_string();
+        assert_eq!(resolve_links(&real.join("link/new/vault")), text(real.join("disk/new/vault")));
+        assert_eq!(resolve_links(&real.join("link")), text(real.join("disk")));
+    }
+}

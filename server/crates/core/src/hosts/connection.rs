@@ -1,0 +1,114 @@
+//! How a host is reached: its address, its pinned keys, its secrets unsealed, and the same of every host on the way.
+//! Invariant: a host whose key is not trusted, or has changed, is never handed out, nor is one that lies behind it.
+
+use crate::{error::chain, hosts::Hosts};
+use quorate_domain::{
+    HostId,
+    host::{Elevation, HostSummary, Trust},
+    jump,
+};
+use quorate_remote::{Host, Target, authority, revoked};
+use quorate_store::HostCaRow;
+use std::sync::Arc;
+
+fn error_message(error: impl std::error::Error) -> String {
+    chain(&error)
+}
+
+/// Why nothing is sent to a host; none when it is trusted.
+pub(super) fn untrusted_reason(row: &HostSummary) -> Option<&'static str> {
+    match &row.trust {
+        Trust::Trusted { .. } => None,
+        Trust::Waiting { .. } => Some("the host key is not trusted yet: verify and trust it on the host's page"),
+        Trust::Changed { .. } => {
+            Some("the host key has changed: connections are blocked until you trust the new key on the host's page")
+        }
+    }
+}
+
+impl Hosts {
+    /// How to reach a host, if it and every host on the way to it may be reached.
+    pub(crate) async fn target(&self, id: &HostId) -> Result<Target, String> {
+        let row = self.store.host(id).await.map_err(error_message)?;
+        let row = row.ok_or_else(|| format!("the host {id} is no longer registered"))?;
+        let pinned = self.pinned_keys(&row).await?;
+        Ok(Target { pinned, ..self.unpinned_target(row).await? })
+    }
+
+    /// What a host has to show.
+    async fn pinned_keys(&self, row: &HostSummary) -> Result<Vec<String>, String> {
+        if let Some(reason) = untrusted_reason(row) {
+            return Err(reason.into());
+        }
+        match &row.trust {
+            Trust::Trusted { ca: Some(ca), .. } => {
+                let ca = self.store.host_ca(ca).await.map_err(error_message)?;
+                let ca = ca.ok_or("the certificate authority that signed the host key is no longer trusted")?;
+                self.pinned_keys_for_ca(&row.id, &ca).await
+            }
+            Trust::Trusted { keys, ca: None } => Ok(keys.iter().map(|key| key.public_key.clone()).collect()),
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    /// What a host has to show that `ca` vouches for: its certificate, and of no key that pasted lines revoke.
+    pub(super) async fn pinned_keys_for_ca(&self, host: &HostId, ca: &HostCaRow) -> Result<Vec<String>, String> {
+        let pasted = self.store.pasted_keys(host).await.map_err(error_message)?;
+        let mut pinned = vec![authority(&ca.key.line)];
+        pinned.extend(pasted.revoked.iter().map(|key| revoked(&key.public_key)));
+        Ok(pinned)
+    }
+
+    /// How to reach a host whose own keys nobody trusts yet: enough to ask for them.
+    pub(crate) async fn unpinned_target(&self, row: HostSummary) -> Result<Target, String> {
+        let (mut hosts, mut next) = (Vec::new(), row.jump.clone());
+        // As far as a way can lead, a circle too.
+        while let Some(id) = next
+            && hosts.len() <= jump::MAX_JUMP_HOSTS
+        {
+            let Some(jump_host) = self.store.host(&id).await.map_err(error_message)? else { break };
+            next = jump_host.jump.clone();
+            hosts.push(jump_host);
+        }
+        let mut via = None;
+        // From the one that the console dials.
+        for jump_host in jump::jump_chain(&hosts, &row).into_iter().rev() {
+            let pinned = self.pinned_keys(jump_host).await;
+            let pinned = pinned.map_err(|reason| format!("jump host {}: {reason}", jump_host.name))?;
+            let next = Target { pinned, via: via.take(), ..self.bare_target(jump_host).await? };
+            via = Some(Arc::new(next));
+        }
+        Ok(Target { via, ..self.bare_target(&row).await? })
+    }
+
+    /// A host by itself: no keys, no way.
+    async fn bare_target(&self, row: &HostSummary) -> Result<Target, String> {
+        let sudo_password = match row.elevation {
+            Elevation::SudoPassword => self.store.host_password(&row.id).await.map_err(error_message)?,
+            _ => None,
+        };
+        Ok(Target {
+            id: row.id.clone(),
+            name: row.name.clone(),
+            address: row.address.clone(),
+            port: row.port,
+            user: row.user.clone(),
+            elevation: row.elevation,
+            pinned: Vec::new(),
+            login: self.login_of(row).await?,
+            sudo_password,
+            via: None,
+        })
+    }
+
+    /// The connection to a host, if it may be reached; a host key that has changed is noted.
+    pub(crate) async fn connected(&self, id: &HostId) -> Result<Arc<Host>, String> {
+        let target = self.target(id).await?;
+        self.pool().map_err(error_message)?.host(&target).await.map_err(|error| {
+            if error.is_host_key_changed() {
+                self.inspect_in_background(id);
+            }
+            error_message(error)
+        })
+    }
+}

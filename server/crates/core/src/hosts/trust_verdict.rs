@@ -1,0 +1,237 @@
+//! What follows for a host's trust from what it shows. Invariant: pure; nothing here lets anybody in: a certificate is tried by ssh at
+//! each connection, and a key that no pin, line or authority speaks for waits for a person.
+
+use quorate_domain::{
+    HostCaId,
+    host::{HostKey, Trust},
+};
+use quorate_store::PastedKeys;
+
+/// What a host shows to whoever comes.
+pub(super) struct PresentedKeys {
+    pub keys: Vec<HostKey>,
+    pub certificate: CertificateStatus,
+}
+
+/// What its certificate is worth.
+pub(super) enum CertificateStatus {
+    /// There is none of an authority that may vouch for its address.
+    Missing,
+    /// It holds; the authority and its name.
+    Valid(HostCaId, String),
+    /// It does not hold, and why.
+    Invalid(String),
+    /// It could not be asked for.
+    Unknown,
+}
+
+/// What follows from what a host shows.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct TrustVerdict {
+    pub trust: Trust,
+    /// What it is trusted by since.
+    pub new_source: Option<TrustSource>,
+    /// Why it is not trusted although something should speak for it.
+    pub warning: Option<String>,
+}
+
+/// What speaks for a host beside a person.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum TrustSource {
+    /// Pasted lines.
+    KnownHosts,
+    /// The certificate of the authority of this name.
+    Authority(String),
+}
+
+impl TrustVerdict {
+    /// Whether it is trusted, and was not before, or not by that.
+    pub fn newly_trusted(&self) -> bool {
+        self.new_source.is_some()
+    }
+}
+
+/// What follows for a host's trust. Pinned keys come first, then certificates, then lines; a host that still offers a pinned key stays
+/// trusted, and what lines revoke counts nowhere.
+pub(super) fn evaluate_trust(current: &Trust, pasted: &PastedKeys, presented: &PresentedKeys) -> TrustVerdict {
+    let unrevoked = |keys: &[HostKey]| -> Vec<HostKey> {
+        keys.iter().filter(|key| !pasted.revoked.contains(key)).cloned().collect()
+    };
+    let (offered, plain_verdict) =
+        (unrevoked(&presented.keys), |trust| TrustVerdict { trust, new_source: None, warning: None });
+    let (pinned, authority) = match current {
+        Trust::Trusted { keys, ca: None } | Trust::Changed { pinned: keys, .. } => (unrevoked(keys), None),
+        Trust::Trusted { ca, .. } => (Vec::new(), ca.as_ref()),
+        Trust::Waiting { .. } => (Vec::new(), None),
+    };
+    if pinned.iter().any(|key| offered.contains(key)) {
+        return plain_verdict(Trust::Trusted { keys: pinned, ca: None });
+    }
+    match &presented.certificate {
+        CertificateStatus::Valid(ca, name) => {
+            let new_source = (authority != Some(ca)).then(|| TrustSource::Authority(name.clone()));
+            return TrustVerdict {
+                trust: Trust::Trusted { keys: offered, ca: Some(ca.clone()) },
+                new_source,
+                warning: None,
+            };
+        }
+        // It works again by itself once the certificate is renewed: ssh asks for it each time.
+        CertificateStatus::Invalid(reason) if authority.is_some() => {
+            return TrustVerdict { warning: Some(reason.clone()), ..plain_verdict(current.clone()) };
+        }
+        CertificateStatus::Unknown if authority.is_some() => return plain_verdict(current.clone()),
+        _ => {}
+    }
+    let matching: Vec<HostKey> = offered.iter().filter(|key| pasted.keys.contains(key)).cloned().collect();
+    if !matching.is_empty() {
+        return TrustVerdict {
+            new_source: Some(TrustSource::KnownHosts),
+            ..plain_verdict(Trust::Trusted { keys: matching, ca: None })
+        };
+    }
+    let warning = warning(pasted, presented, authority.is_some());
+    // One that is revoked is shown, too, where there is no other; nobody can trust it.
+    let offered = if offered.is_empty() { presented.keys.clone() } else { offered };
+    let trust = if pinned.is_empty() { Trust::Waiting { offered } } else { Trust::Changed { pinned, offered } };
+    TrustVerdict { warning, ..plain_verdict(trust) }
+}
+
+/// What speaks against a host that nothing speaks for. Lists show the first sentence.
+fn warning(pasted: &PastedKeys, presented: &PresentedKeys, was_certified: bool) -> Option<String> {
+    if let Some(key) = presented.keys.iter().find(|key| pasted.revoked.contains(key)) {
+        return Some(format!(
+            "The host offers a key that the pasted known_hosts lines revoke. Connections are blocked; replace \
+             the host key {}",
+            key.fingerprint
+        ));
+    }
+    if let (Some(offered), Some(first)) = (presented.keys.first(), pasted.keys.first()) {
+        let expected = pasted.keys.iter().find(|key| key.algorithm == offered.algorithm).unwrap_or(first);
+        return Some(format!(
+            "The host key does not match the pasted known_hosts lines. Expected {}: the connection may be \
+             intercepted, or the lines are outdated. Connections are blocked until you trust the key",
+            expected.fingerprint
+        ));
+    }
+    match &presented.certificate {
+        CertificateStatus::Invalid(reason) => Some(reason.clone()),
+        _ if was_certified => Some(
+            "The host no longer presents a certificate from a trusted authority. The host was reinstalled, or \
+             the connection is intercepted. Connections are blocked until you trust its key"
+                .into(),
+        ),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(n: &str) -> HostKey {
+        HostKey { algorithm: "ssh-ed25519".into(), fingerprint: format!("SHA256:{n}"), public_key: n.into() }
+    }
+
+    fn presenting(keys: &[&str], certificate: CertificateStatus) -> PresentedKeys {
+        PresentedKeys { keys: keys.iter().map(|n| key(n)).collect(), certificate }
+    }
+
+    fn without_certificate(keys: &[&str]) -> PresentedKeys {
+        presenting(keys, CertificateStatus::Missing)
+    }
+
+    fn pasted(keys: &[&str], revoked: &[&str]) -> PastedKeys {
+        let to_keys = |names: &[&str]| names.iter().map(|n| key(n)).collect();
+        PastedKeys { keys: to_keys(keys), revoked: to_keys(revoked), pasted_by: "anna".into() }
+    }
+
+    fn pinned(n: &str) -> Trust {
+        Trust::Trusted { keys: vec![key(n)], ca: None }
+    }
+
+    fn waiting(n: &str) -> Trust {
+        Trust::Waiting { offered: vec![key(n)] }
+    }
+
+    fn ca(n: u8) -> HostCaId {
+        HostCaId::from_random([n; 10])
+    }
+
+    const NEW: Trust = Trust::Waiting { offered: Vec::new() };
+
+    #[test]
+    fn changed_key_blocks_the_host_until_the_pinned_key_returns() {
+        let none = PastedKeys::default();
+        let evaluate = |current: &Trust, keys: &[&str]| evaluate_trust(current, &none, &without_certificate(keys));
+        let changed = evaluate(&pinned("a"), &["b"]);
+        assert_eq!(changed.trust, Trust::Changed { pinned: vec![key("a")], offered: vec![key("b")] });
+        let recovered = evaluate(&changed.trust, &["a", "c"]);
+        assert_eq!((&recovered.trust, recovered.newly_trusted()), (&pinned("a"), false));
+        assert_eq!(evaluate(&NEW, &["b"]).trust, waiting("b"));
+    }
+
+    #[test]
+    fn trusts_only_keys_from_the_pasted_lines() {
+        let matching = evaluate_trust(&NEW, &pasted(&["a", "x"], &[]), &without_certificate(&["b", "a"]));
+        assert_eq!((&matching.trust, &matching.new_source), (&pinned("a"), &Some(TrustSource::KnownHosts)));
+        let mismatch = evaluate_trust(&NEW, &pasted(&["a"], &[]), &without_certificate(&["b"]));
+        assert_eq!((&mismatch.trust, mismatch.newly_trusted()), (&waiting("b"), false));
+        assert!(
+            mismatch.warning.is_some_and(|reason| reason.contains("does not match") && reason.contains("SHA256:a"))
+        );
+        let reinstalled = Trust::Changed { pinned: vec![key("a")], offered: vec![key("b")] };
+        assert_eq!(evaluate_trust(&reinstalled, &pasted(&["b"], &[]), &without_certificate(&["b"])).trust, pinned("b"));
+    }
+
+    #[test]
+    fn revoked_key_is_never_trusted() {
+        let both = evaluate_trust(&NEW, &pasted(&["a", "b"], &["a"]), &without_certificate(&["a", "b"]));
+        assert_eq!(both.trust, pinned("b"), "its other key is good");
+        let only_revoked = evaluate_trust(&NEW, &pasted(&[], &["a"]), &without_certificate(&["a"]));
+        assert_eq!(only_revoked.trust, waiting("a"));
+        assert!(only_revoked.warning.is_some_and(|reason| reason.contains("revoke")));
+        assert_eq!(
+            evaluate_trust(&pinned("a"), &pasted(&[], &["a"]), &without_certificate(&["a", "b"])).trust,
+            waiting("b")
+        );
+    }
+
+    #[test]
+    fn valid_certificate_trusts_any_host_key() {
+        let (none, signed_by) = (PastedKeys::default(), |n| CertificateStatus::Valid(ca(n), "corp".into()));
+        let certified = |n: &str, signed_by: u8| Trust::Trusted { keys: vec![key(n)], ca: Some(ca(signed_by)) };
+        let first = evaluate_trust(&NEW, &none, &presenting(&["a"], signed_by(1)));
+        assert_eq!((&first.trust, first.newly_trusted()), (&certified("a", 1), true));
+        let rekeyed = evaluate_trust(&certified("a", 1), &none, &presenting(&["b"], signed_by(1)));
+        assert_eq!((&rekeyed.trust, rekeyed.newly_trusted()), (&certified("b", 1), false));
+        let other = evaluate_trust(&certified("a", 1), &none, &presenting(&["a"], signed_by(2)));
+        assert_eq!((&other.trust, other.newly_trusted()), (&certified("a", 2), true));
+        assert_eq!(
+            evaluate_trust(&pinned("a"), &none, &presenting(&["a"], signed_by(1))).trust,
+            pinned("a"),
+            "a person's word stays"
+        );
+        assert_eq!(
+            evaluate_trust(&pinned("a"), &none, &presenting(&["b"], signed_by(1))).trust,
+            certified("b", 1),
+            "it was reinstalled"
+        );
+    }
+
+    #[test]
+    fn expired_certificate_keeps_trust_but_a_missing_one_resets_it() {
+        let none = PastedKeys::default();
+        let certified = Trust::Trusted { keys: vec![key("a")], ca: Some(ca(1)) };
+        let expired =
+            evaluate_trust(&certified, &none, &presenting(&["a"], CertificateStatus::Invalid("it has expired".into())));
+        assert_eq!((&expired.trust, expired.warning.as_deref()), (&certified, Some("it has expired")));
+        assert_eq!(evaluate_trust(&certified, &none, &presenting(&["a"], CertificateStatus::Unknown)).trust, certified);
+        let missing = evaluate_trust(&certified, &none, &without_certificate(&["a"]));
+        assert_eq!(missing.trust, waiting("a"), "its bare key was never pinned");
+        assert!(missing.warning.is_some_and(|reason| reason.contains("certificate")));
+        let never_trusted =
+            evaluate_trust(&NEW, &none, &presenting(&["a"], CertificateStatus::Invalid("it has expired".into())));
+        assert_eq!((&never_trusted.trust, never_trusted.warning.as_deref()), (&waiting("a"), Some("it has expired")));
+    }
+}

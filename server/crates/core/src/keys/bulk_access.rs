@@ -1,0 +1,187 @@
+//! Who may plan and start operations on many keys, and what the audit trail says of them. Invariant: asked before a plan looks at anything,
+//! with the same rules as for one key, and for every key that could be touched. What such an operation does is a kind of
+//! `quorate_operations`; who sees which keys one is about is `operations::veil`'s.
+
+use super::rules::may_access_key;
+use crate::{
+    actor::Actor,
+    audit::AuditDraft,
+    error::CoreError,
+    keys::Keys,
+    permit::{Permit, act},
+};
+use quorate_domain::{
+    Action, ClusterId, KeyFileId, OperationId, Problem, ProblemKind, Scope,
+    keys::{CopyKeysParams, Key},
+    operation::{OperationKind, OperationParams},
+};
+use quorate_operations::Plan;
+use serde_json::Value;
+
+/// Where keys lie that an operation works on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct KeyLocation {
+    pub(crate) cluster: ClusterId,
+    /// What they start with; empty for all.
+    pub(crate) prefix: Key,
+}
+
+/// What an operation on many keys writes, and behind that what it reads elsewhere. None for other kinds; nothing where the parameters
+/// cannot be read.
+pub(crate) fn key_locations(kind: &str, params: &Value) -> Option<Vec<KeyLocation>> {
+    let location = |cluster, prefix| KeyLocation { cluster, prefix };
+    let kind = OperationKind::parse(kind).filter(|kind| kind.traits().changes_keys)?;
+    Some(match kind.params(params) {
+        Ok(OperationParams::DeleteKeys(args)) => vec![location(args.cluster, args.prefix)],
+        Ok(OperationParams::CopyKeys(args)) => {
+            vec![location(args.cluster.clone(), args.destination_prefix().clone()), location(args.from, args.prefix)]
+        }
+        Ok(OperationParams::ImportKeys(args)) => vec![location(args.cluster, args.prefix.unwrap_or_default())],
+        _ => Vec::new(),
+    })
+}
+
+impl Keys {
+    /// The audit row about the keys that `plan` changes, once it is the operation `id`; none where it changes none. `start` is the row of
+    /// its start, which names no keys.
+    ///
+    /// # Errors
+    /// The storage failed.
+    pub(crate) async fn bulk_audit_draft(
+        &self,
+        plan: &Plan,
+        id: &OperationId,
+        start: &AuditDraft,
+    ) -> Result<Option<AuditDraft>, CoreError> {
+        let Some(locations) = key_locations(&plan.kind, &plan.params) else { return Ok(None) };
+        let action = match OperationKind::parse(&plan.kind) {
+            Some(OperationKind::DeleteKeys) => "key.delete_prefix",
+            Some(OperationKind::CopyKeys) => "key.copy",
+            _ => "key.import",
+        };
+        let (mut object, mut detail) = (plan.cluster_name.clone(), id.to_string());
+        for (number, location) in locations.iter().enumerate() {
+            let prefix =
+                if action == "key.import" { audited_folder(&location.prefix) } else { location.prefix.clone() };
+            let audited_name = self.audit.key_object(&location.cluster, &prefix).await?;
+            match number {
+                0 => object = audited_name,
+                _ => detail = format!("{detail}, from {audited_name}"),
+            }
+        }
+        Ok(Some(start.same_actor(action, &object).detail(&detail)))
+    }
+
+    /// Refuses whoever may not do with keys what an operation of this kind would do. A new kind that changes keys
+    /// is refused until it is listed here.
+    ///
+    /// # Errors
+    /// `Forbidden`, with an audit row; `Invalid` at `file` for one that is not kept.
+    pub(crate) async fn check_keys(&self, actor: &Actor, params: &OperationParams) -> Result<(), CoreError> {
+        let prefix_scope = |cluster: &ClusterId, prefix: &Key| Scope::Keys(cluster.clone(), prefix.0.clone());
+        match params {
+            OperationParams::DeleteKeys(params) => {
+                self.auth.permit::<act::DeleteKeys>(actor, prefix_scope(&params.cluster, &params.prefix)).await?;
+            }
+            OperationParams::CopyKeys(params) => {
+                self.auth
+                    .permit::<act::WriteKeys>(actor, prefix_scope(&params.cluster, params.destination_prefix()))
+                    .await?;
+                self.auth.permit::<act::ReadValues>(actor, prefix_scope(&params.from, &params.prefix)).await?;
+                self.check_masks(params).await?;
+            }
+            OperationParams::ImportKeys(params) => {
+                self.auth.permit::<act::WriteKeys>(actor, Scope::Cluster(params.cluster.clone())).await?;
+                self.check_file_writable(actor, &params.cluster, &params.file).await?;
+            }
+            other if other.kind().traits().changes_keys => {
+                return Err(CoreError::internal("this kind of operation has no key authorization"));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Refuses to copy masked values to where they are not masked: whoever reads them there would leave no row.
+    async fn check_masks(&self, params: &CopyKeysParams) -> Result<(), CoreError> {
+        let (from, to) = (self.key_settings_of(&params.from).await?, self.key_settings_of(&params.cluster).await?);
+        let exposed = from.unmasked_by_copy(&params.prefix, params.destination_prefix(), &to);
+        let ranges: Vec<_> =
+            exposed.into_iter().map(|key| (key.0.clone(), key.prefix_end().map(|end| end.0))).collect();
+        // At the revision that is copied: what was deleted since is still there.
+        if self.count_keys(&params.from, &ranges, params.revision.unwrap_or_default().0).await? > 0 {
+            let message = "The source has masked values that would not be masked at the destination: choose a masked \
+             destination prefix";
+            return Err(Problem::field("to_prefix", message).into());
+        }
+        Ok(())
+    }
+
+    /// The clusters of which the permit's holder may write some keys: ids and names. Which keys is asked when there is a plan.
+    ///
+    /// # Errors
+    /// The console is not running.
+    pub async fn writable_clusters(
+        &self,
+        permit: &Permit<act::ViewClusters>,
+    ) -> Result<Vec<(ClusterId, String)>, CoreError> {
+        let rights = &permit.actor().rights;
+        let is_writable = |id: &ClusterId| rights.allows(Action::WriteKeys, &Scope::Cluster(id.clone()));
+        let writable = self.clusters.fleet(permit).await?.into_iter().filter(|view| is_writable(&view.id));
+        Ok(writable.map(|view| (view.id, view.name)).collect())
+    }
+
+    /// Refuses a file with a key that `actor` may not write.
+    pub(super) async fn check_file_writable(
+        &self,
+        actor: &Actor,
+        cluster: &ClusterId,
+        file: &KeyFileId,
+    ) -> Result<(), CoreError> {
+        if actor.rights.prefixes(Action::WriteKeys, cluster).is_none() {
+            return Ok(());
+        }
+        let missing = || Problem::field("file", format!("File {file} not found for this cluster; it may have expired"));
+        let stored = self.key_file_of(cluster, file).await.map_err(|error| match error {
+            CoreError::Problem(problem) if problem.kind == ProblemKind::NotFound => missing().into(),
+            other => other,
+        })?;
+        for number in 0..stored.parts {
+            let records = self.key_file_records(file, number).await?;
+            if records.iter().any(|record| !may_access_key(actor, Action::WriteKeys, cluster, record.key.as_bytes())) {
+                // The audit record does not name the key: in a misread file, a key can be a secret.
+                let message = format!("File {file} has keys that your key rules do not allow you to write");
+                self.audit
+                    .record_denial(actor, "key.import", &self.audit.cluster_object(cluster).await?, &message)
+                    .await;
+                return Err(Problem::new(ProblemKind::Forbidden, message).into());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The part of an import's common key prefix that the audit log may keep: the leading folders of an absolute path, as far
+/// as they are plain names. The rest comes from the file and, if the file was misread, can be a secret.
+fn audited_folder(prefix: &Key) -> Key {
+    let plain = prefix.0.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(byte)).count();
+    let last_slash = prefix.0[..plain].iter().rposition(|byte| *byte == b'/').filter(|_| prefix.0.starts_with(b"/"));
+    last_slash.map(|last| Key(prefix.0[..=last].to_vec())).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_plain_folders_of_an_import_are_audited() {
+        for (prefix, audited) in [
+            ("/app/db/host", "/app/db/"),
+            ("/app/url=postgres://app:hunter2@db/x", "/app/"),
+            ("DB_PASSWORD=hunter2", ""),
+            ("hunter/2", ""),
+        ] {
+            assert_eq!(audited_folder(&Key::raw(prefix)), Key::raw(audited));
+        }
+    }
+}

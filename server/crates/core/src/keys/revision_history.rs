@@ -1,0 +1,85 @@
+//! What went before an index: how far a cluster had come when, and how many keys there are to go through. Invariant: what the console noted is
+//! told oldest first; a cluster that it does not watch (an opened snapshot) has nothing noted. What follows for a search is
+//! `quorate_keys`'.
+
+use crate::{
+    error::{CoreError, chain},
+    keys::Keys,
+};
+use quorate_domain::{
+    ClusterId, Timestamp,
+    json_u64::JsonU64,
+    keys::{Key, KeySearch},
+};
+use quorate_keys::{ChangedSince, IndexMaintainer, VisibleKeys, changed_since};
+
+impl Keys {
+    /// How far the revision of a cluster had come: once a minute for some days, then once an hour, and closer together in the last hour.
+    pub(super) async fn revision_history(&self, cluster: &ClusterId) -> Vec<(Timestamp, JsonU64)> {
+        let stored = self.store.revision_marks(cluster).await.unwrap_or_else(|error| {
+            tracing::warn!(error = chain(&error), "cannot read the recorded revision history");
+            Vec::new()
+        });
+        let recent = self.live().map(|live| live.revisions(cluster)).unwrap_or_default();
+        merge_histories(stored, recent)
+    }
+
+    /// Which keys a search for what changed lately is about; none where it is about others, too.
+    pub(super) async fn changed_since_filter(
+        &self,
+        cluster: &ClusterId,
+        maintainer: &IndexMaintainer,
+        search: &KeySearch,
+    ) -> Option<ChangedSince> {
+        let since = search.changed_since?;
+        match maintainer.read(|index| index.changed_since(since)) {
+            Some(filter) => Some(filter),
+            None => Some(changed_since(&self.revision_history(cluster).await, since, self.now())),
+        }
+    }
+
+    /// How many of the visible keys lie below `prefix`. Without an index etcd counts them, which only the first question of many asks for.
+    pub(super) async fn count_keys_under(
+        &self,
+        cluster: &ClusterId,
+        maintainer: &IndexMaintainer,
+        (visible, prefix): (&VisibleKeys, &Key),
+        is_first_page: bool,
+    ) -> Result<Option<JsonU64>, CoreError> {
+        let ranges = visible.ranges_under(prefix.as_bytes());
+        match maintainer.read(|index| index.count_in(&ranges)) {
+            Some(keys) => Ok(Some(JsonU64(keys))),
+            None if is_first_page => Ok(Some(JsonU64(self.count_keys(cluster, &ranges, 0).await?))),
+            None => Ok(None),
+        }
+    }
+}
+
+/// Both in one row: where both tell, those that are closer together.
+fn merge_histories(
+    mut stored: Vec<(Timestamp, JsonU64)>,
+    recent: Vec<(Timestamp, JsonU64)>,
+) -> Vec<(Timestamp, JsonU64)> {
+    if let Some((first, _)) = recent.first() {
+        stored.retain(|(at, _)| at <= first);
+    }
+    stored.extend(recent);
+    stored
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recent_history_replaces_overlapping_stored_history() {
+        let mark = |at, revision| (Timestamp(at), JsonU64(revision));
+        let stored = vec![mark(1, 10), mark(60, 20), mark(120, 30)];
+        assert_eq!(merge_histories(stored.clone(), vec![]), stored);
+        let recent = vec![mark(70, 21), mark(80, 25), mark(130, 31)];
+        assert_eq!(
+            merge_histories(stored, recent),
+            [mark(1, 10), mark(60, 20), mark(70, 21), mark(80, 25), mark(130, 31)]
+        );
+    }
+}

@@ -1,0 +1,176 @@
+//! How often a cluster is looked at, and at which moments. Invariant: pure but for the moment at which the console began; clusters
+//! have moments of their own, so that many are not asked all at once.
+
+use quorate_domain::{
+    ClusterId,
+    cluster::{ClusterView, Reachability},
+};
+use std::{sync::LazyLock, time::Duration};
+use tokio::time::Instant;
+
+pub(super) const WATCHED_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const FAST_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const MAX_INTERVAL: Duration = Duration::from_secs(30);
+
+/// In a larger fleet, an open browser does not shorten the poll interval: that would take more than a core.
+pub(super) const LARGE_FLEET: usize = 400;
+/// The time between the first polls of two clusters at start-up, and the limit for all of them.
+const START_GAP: Duration = Duration::from_millis(5);
+const START_SPREAD: Duration = Duration::from_secs(10);
+
+/// How often the members' metrics are read.
+pub(super) const SCRAPE_INTERVAL: Duration = Duration::from_secs(60);
+/// What each other cluster adds to the time over which those askings are spread.
+const SCRAPE_SPREAD_PER_CLUSTER: Duration = Duration::from_millis(150);
+
+/// Views without any answer after which a watched cluster is looked at as often as a well one: asking those who say nothing takes
+/// its whole second each time anyway.
+const MAX_FAST_UNREACHABLE_VIEWS: u32 = 40;
+/// How long a member counts as just lost: a change of it, or of others, is then likely.
+const RECENTLY_LOST_MILLIS: u64 = 60_000;
+
+/// When the next view is due after this one's tick.
+pub(super) fn poll_interval(
+    view: &ClusterView,
+    watched: bool,
+    has_late_response: bool,
+    unreachable_views: u32,
+) -> Duration {
+    if unreachable_views > 0 && !watched {
+        return (FAST_INTERVAL * 2u32.saturating_pow(unreachable_views.min(8) - 1)).min(MAX_INTERVAL);
+    }
+    if unreachable_views > MAX_FAST_UNREACHABLE_VIEWS {
+        return WATCHED_INTERVAL;
+    }
+    let (mut recently_lost, mut any_unreachable) = (false, false);
+    for member in &view.members {
+        if let Reachability::Unreachable { since, .. } = &member.reachability {
+            any_unreachable = true;
+            recently_lost |= view.taken_at.since(*since) < RECENTLY_LOST_MILLIS;
+        }
+    }
+    if recently_lost || has_late_response || view.leader.is_none() {
+        FAST_INTERVAL
+    } else if watched || any_unreachable {
+        WATCHED_INTERVAL
+    } else {
+        IDLE_INTERVAL
+    }
+}
+
+/// Lengthens a shortened tick so that all `hurried` clusters together are polled at most 400 times per second, or 50 times in a
+/// large fleet. Otherwise an overloaded console would see timeouts everywhere, poll 20 times as often, and never recover.
+pub(super) fn throttled_interval(tick: Duration, fast_pollers: usize, clusters: usize) -> Duration {
+    let per_second = if clusters > LARGE_FLEET { 50.0 } else { 400.0 };
+    tick.max(Duration::from_secs_f64(fast_pollers as f64 / per_second).min(IDLE_INTERVAL))
+}
+
+/// How old the member list may get while nothing hints at a change.
+pub(super) fn max_member_list_age(clusters: usize) -> Duration {
+    Duration::from_secs(if clusters > LARGE_FLEET { 30 } else { 3 })
+}
+
+/// When a tick that began at `began` is over: at the cluster's own moment, at most half a tick earlier or later. Where something
+/// happens nobody waits for that.
+pub(super) fn next_poll_at(cluster: &ClusterId, started: Instant, tick: Duration) -> Instant {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    if tick < WATCHED_INTERVAL {
+        return started + tick;
+    }
+    let elapsed = started.saturating_duration_since(*ORIGIN);
+    *ORIGIN + Duration::from_millis(next_aligned_time(cluster_offset(cluster), millis(elapsed), millis(tick)))
+}
+
+/// The delay of a cluster's first poll at start-up.
+pub(super) fn first_poll_delay(index: usize, clusters: usize) -> Duration {
+    START_GAP.min(START_SPREAD.div_f64(clusters.max(1) as f64)).mul_f64(index as f64)
+}
+
+/// The delay of a cluster's first scrape. A response has about 150 KB, so hundreds at once would delay pages and polls.
+pub(super) fn first_scrape_delay(cluster: &ClusterId, clusters: usize) -> Duration {
+    let spread = millis(SCRAPE_SPREAD_PER_CLUSTER)
+        .saturating_mul(clusters.saturating_sub(1) as u64)
+        .min(millis(SCRAPE_INTERVAL));
+    // A scrape starts with a poll. Without the shuffle, clusters that are due together would also be polled together.
+    Duration::from_millis(spread * (cluster_offset(cluster) * 619 % 1000) / 1000)
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Which thousandth of a tick is a cluster's: ids are random.
+fn cluster_offset(cluster: &ClusterId) -> u64 {
+    cluster.as_str().bytes().fold(7, |sum: u64, byte| sum.wrapping_mul(31).wrapping_add(byte.into())) % 1000
+}
+
+/// The first moment of its own that is later than half a tick after `began`.
+fn next_aligned_time(offset_permille: u64, started: u64, tick: u64) -> u64 {
+    let offset = tick * offset_permille / 1000;
+    let earliest = started + tick / 2;
+    offset + earliest.saturating_sub(offset).div_ceil(tick) * tick
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn polls_stay_aligned_to_the_cluster_offset() {
+        for offset_permille in [0, 1, 499, 500, 999] {
+            let mut started = 12_345;
+            for _ in 0..5 {
+                let next = next_aligned_time(offset_permille, started, 1000);
+                assert_eq!(next % 1000, offset_permille, "its thousandth");
+                assert!((started + 500..=started + 1500).contains(&next), "{started} {next}");
+                started = next;
+            }
+            assert_eq!(next_aligned_time(offset_permille, started, 1000), started + 1000, "once there, a tick apart");
+        }
+    }
+
+    #[test]
+    fn one_cluster_is_scraped_at_once_and_many_are_staggered() {
+        let first = |n, clusters| first_scrape_delay(&ClusterId::from_random([n; 10]), clusters);
+        assert_eq!(first(1, 1), Duration::ZERO);
+        let seconds: BTreeSet<u64> = (0..200).map(|n| first(n, 200).as_secs()).collect();
+        assert!(seconds.len() >= 20, "{seconds:?}");
+        assert!((0..200).all(|n| first(n, 5000) < SCRAPE_INTERVAL));
+    }
+
+    #[test]
+    fn many_unhealthy_clusters_share_the_fast_polls() {
+        assert_eq!(
+            [1, 50, 5000].map(|fast_pollers| throttled_interval(FAST_INTERVAL, fast_pollers, 5000)),
+            [FAST_INTERVAL, WATCHED_INTERVAL, IDLE_INTERVAL]
+        );
+        assert_eq!(
+            [50, 400].map(|fast_pollers| throttled_interval(FAST_INTERVAL, fast_pollers, 400)),
+            [FAST_INTERVAL, WATCHED_INTERVAL]
+        );
+    }
+
+    #[test]
+    fn scrapes_that_are_due_in_the_same_tick_are_spread_over_it() {
+        let clusters =
+            (0..=255).flat_map(|a| (0..8).map(move |b| ClusterId::from_random([a, b, 0, 0, 0, 0, 0, 0, 0, 0])));
+        let due = clusters.filter(|cluster| first_scrape_delay(cluster, 2000) < IDLE_INTERVAL);
+        let tenths: BTreeSet<u64> = due.map(|cluster| cluster_offset(&cluster) / 100).collect();
+        assert_eq!(tenths.len(), 10);
+    }
+
+    #[test]
+    fn first_polls_are_spread_over_at_most_ten_seconds() {
+        assert_eq!(first_poll_delay(0, 1), Duration::ZERO);
+        assert_eq!(first_poll_delay(1000, 2000).as_secs_f64().round(), 5.0);
+        assert!(first_poll_delay(19_999, 20_000) <= START_SPREAD);
+    }
+
+    #[test]
+    fn many_clusters_are_spread_over_a_tick() {
+        let offsets: BTreeSet<u64> = (0..200).map(|n| cluster_offset(&ClusterId::from_random([n; 10])) / 100).collect();
+        assert!(offsets.len() >= 8, "{offsets:?}");
+    }
+}

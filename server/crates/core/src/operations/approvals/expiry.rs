@@ -1,0 +1,121 @@
+//! Ends expired or obsolete approval requests, with an audit record. Approval checks the same conditions itself; this
+//! job only keeps the lists current.
+
+use crate::{
+    actor::Actor,
+    audit::{AuditDraft, CONSOLE_ACTOR},
+    error::CoreError,
+    jobs::Jobs,
+    operations::Operations,
+};
+use quorate_domain::{
+    ClusterId, Timestamp,
+    approval::{ApprovalRequest, ApprovalState},
+};
+use quorate_store::{ApprovalDecision, Tx};
+use std::time::Duration;
+
+/// How often it is looked for them.
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+impl Operations {
+    pub(crate) fn start_approval_expiry_job(&self, jobs: &Jobs) {
+        jobs.every("approval_expiry", EXPIRY_CHECK_INTERVAL, self, |service| async move {
+            service.end_old_approvals().await
+        });
+    }
+
+    async fn end_old_approvals(&self) -> Result<(), CoreError> {
+        let (now, open) = (self.clock.now(), self.store.open_approvals().await?);
+        for (request, token) in &open {
+            if now >= request.expires_at {
+                self.end_by_console(request, ApprovalState::Expired, "").await?;
+            } else if let Err(reason) = self.requester_access(request, token.as_ref()).await? {
+                self.end_by_console(request, ApprovalState::Void, &reason).await?;
+            }
+        }
+        let with_rule = self.store.clusters_with_two_person_rule().await?;
+        let open_count = |cluster: &ClusterId| open.iter().filter(|(request, _)| request.cluster == *cluster).count();
+        for view in self.live()?.views() {
+            let published = (view.notes.two_person_rule, view.notes.requests as usize);
+            if published != (with_rule.contains(&view.id), open_count(&view.id)) {
+                self.clusters.publish_notes(&view.id, self.store.notes_of(&view.id).await?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends a request by the console, unless it was decided meanwhile.
+    pub(super) async fn end_by_console(
+        &self,
+        request: &ApprovalRequest,
+        state: ApprovalState,
+        reason: &str,
+    ) -> Result<(), CoreError> {
+        let mut tx = self.store.begin().await?;
+        close_request(&mut tx, request, state, reason, self.clock.now()).await?;
+        tx.commit().await?;
+        self.publish_approval(&request.id).await;
+        Ok(())
+    }
+}
+
+/// Ends a request by the console within `tx`, with its audit row, unless it was decided meanwhile.
+pub(super) async fn close_request(
+    tx: &mut Tx,
+    request: &ApprovalRequest,
+    state: ApprovalState,
+    reason: &str,
+    at: Timestamp,
+) -> Result<(), CoreError> {
+    store_decision(
+        tx,
+        request,
+        None,
+        ApprovalDecision { state, decided_by: CONSOLE_ACTOR, reason, at, operation: None },
+    )
+    .await?;
+    Ok(())
+}
+
+/// Decides a request within `tx`, with the audit row of whoever did, or of the console. Says whether it did: not where the request
+/// was decided meanwhile.
+pub(super) async fn store_decision(
+    tx: &mut Tx,
+    request: &ApprovalRequest,
+    decided_by: Option<&Actor>,
+    decision: ApprovalDecision<'_>,
+) -> Result<bool, CoreError> {
+    let ApprovalDecision { state, reason, at, .. } = decision;
+    if !tx.decide_approval(&request.id, decision).await? {
+        return Ok(false);
+    }
+    let action = match state {
+        ApprovalState::Approved => "approval.approve",
+        ApprovalState::Rejected => "approval.reject",
+        ApprovalState::Withdrawn => "approval.withdraw",
+        ApprovalState::Expired => "approval.expire",
+        ApprovalState::Open | ApprovalState::Void => "approval.void",
+    };
+    let draft = match decided_by {
+        Some(actor) => AuditDraft::by(actor, action, &request.title),
+        None => AuditDraft::by_console(action, &request.title),
+    };
+    let detail = format!("{}, requested by {}: {reason}", request.id, request.requested_by);
+    draft.detail(&detail).write(tx, at).await?;
+    Ok(true)
+}
+
+/// Voids all open requests of a cluster, or of all, within `tx`; answers them.
+pub(crate) async fn void_open_requests(
+    tx: &mut Tx,
+    cluster: Option<&ClusterId>,
+    reason: &str,
+    at: Timestamp,
+) -> Result<Vec<ApprovalRequest>, CoreError> {
+    let open = tx.open_approvals(cluster).await?;
+    for request in &open {
+        close_request(tx, request, ApprovalState::Void, reason, at).await?;
+    }
+    Ok(open)
+}

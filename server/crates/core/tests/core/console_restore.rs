@@ -1,0 +1,233 @@
+//! What an old database must not do when it is worked with again: nothing acts by itself on what it says.
+
+use crate::console_backups::ConsoleFixture;
+use quorate_core::{Config, Console, clock::TestClock};
+use quorate_domain::{
+    ClusterId, OperationId, ScheduleId, SessionId, SnapshotId, Timestamp, VaultId,
+    approval::{ApprovalRequest, ApprovalState},
+    cluster::ClusterRecord,
+    host::HostSummary,
+    host_task::HostTask,
+    json_u64::JsonU64,
+    operation::{LogKind, OperationState},
+    plan::OperationClass,
+    snapshots::{NewSchedule, Retention, Schedule, Snapshot, SnapshotState},
+};
+use quorate_store::{ApprovalRow, BackupStamp, KEY_FILE, MasterKey, NewOperation, SessionRow, StagedBackup, Store};
+use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until_some};
+use std::sync::Arc;
+
+const DAY: i64 = 24 * 3_600_000;
+
+fn operation(n: u8) -> OperationId {
+    OperationId::from_random([n; 10])
+}
+
+fn cluster(n: u8) -> ClusterId {
+    ClusterId::from_random([n; 10])
+}
+
+fn host() -> HostSummary {
+    HostSummary { address: "127.0.0.1".into(), port: 9, ..quorate_domain::fixtures::host() }
+}
+
+/// One operation in each state in which it is unfinished, and one that has ended.
+async fn insert_operations(store: &Store) {
+    use LogKind as K;
+    let logs: [&[(u32, LogKind)]; 6] = [
+        &[(0, K::Started)],
+        &[(0, K::Started), (0, K::CancelRequested)],
+        &[(0, K::Started), (0, K::Succeeded), (1, K::Paused)],
+        &[(0, K::Started), (0, K::Failed), (0, K::UndoRequested)],
+        &[(0, K::Started), (0, K::Failed)],
+        &[(0, K::Started), (0, K::Failed), (0, K::FinishedManually)],
+    ];
+    for (n, log) in (1_u8..).zip(logs) {
+        let new_operation = NewOperation {
+            id: operation(n),
+            kind: "install_cluster".into(),
+            kind_version: 1,
+            class: OperationClass::Dangerous,
+            title: format!("Install number {n}"),
+            cluster: Some(cluster(n)),
+            cluster_name: format!("c{n}"),
+            actor: "anna".into(),
+            approved_by: String::new(),
+            plan_json: "{}".into(),
+            view_json: r#"{"steps":[{"title":"first"},{"title":"second"}]}"#.into(),
+            step_count: 2,
+            hosts: vec![],
+            started_at: Timestamp(1),
+        };
+        let mut tx = store.begin().await.expect("begins");
+        tx.insert_operation(&new_operation).await.expect("accepted");
+        for (step, kind) in log {
+            tx.append_log(&new_operation.id, *step, *kind, "as it was", Timestamp(2)).await.expect("legal");
+        }
+        tx.commit().await.expect("commits");
+    }
+}
+
+/// A request that waits for a second person.
+fn open_request() -> ApprovalRow {
+    let request = ApprovalRequest {
+        cluster: cluster(9),
+        cluster_name: "orders".into(),
+        title: "orders: rolling restart".into(),
+        requested_at: Timestamp(3),
+        ..quorate_domain::fixtures::approval_request()
+    };
+    ApprovalRow { request, params: "{}".into(), view: "{}".into(), token: None }
+}
+
+/// What acts by itself: a schedule, a snapshot on its way, something to be done on a host, somebody who is logged in.
+async fn insert_pending_work(store: &Store, vault: &VaultId) {
+    let record = ClusterRecord {
+        id: cluster(9),
+        token: "token".into(),
+        quota: JsonU64(1),
+        members: vec![],
+        adopted: true,
+        ..quorate_domain::fixtures::cluster_record()
+    };
+    let spec = NewSchedule {
+        vault: vault.clone(),
+        cron: "0 * * * *".into(),
+        time_zone: "UTC".into(),
+        jitter_seconds: 0,
+        retention: Retention::default(),
+        drill_cron: "0 4 * * *".into(),
+        drill_host: None,
+        enabled: true,
+    };
+    let schedule = Schedule {
+        id: ScheduleId::from_random([1; 10]),
+        cluster: cluster(9),
+        settings: spec,
+        at: Timestamp(0),
+        next_at: Some(Timestamp(10)),
+        last_at: None,
+        next_drill_at: Some(Timestamp(10)),
+        drills_disabled: false,
+    };
+    let snapshot = Snapshot {
+        id: SnapshotId::from_random([1; 10]),
+        vault: vault.clone(),
+        cluster_name: "orders".into(),
+        name: "20261101-000000-orders-etcd-backup.db".into(),
+        state: SnapshotState::Taking,
+        etcd_checksum_valid: None,
+        ..quorate_domain::fixtures::snapshot()
+    };
+    let task = HostTask {
+        host: host().id,
+        cluster: cluster(9),
+        cluster_name: "orders".into(),
+        peer_url: "http://127.0.0.1:2380".into(),
+        token: "token".into(),
+        created_by_operation: operation(6),
+        fences_member: true,
+        created_at: Timestamp(3),
+        ..quorate_domain::fixtures::host_task()
+    };
+    let session = SessionRow {
+        id: "cookie".into(),
+        public_id: SessionId::from_random([1; 10]),
+        user: None,
+        data: vec![],
+        created_at: Timestamp(1),
+        expires_at: Timestamp(i64::MAX),
+        seen_at: Timestamp(1),
+        source: String::new(),
+        browser: String::new(),
+    };
+    let mut tx = store.begin().await.expect("begins");
+    tx.insert_cluster(&record).await.expect("a cluster");
+    tx.insert_schedule(&schedule).await.expect("a schedule");
+    tx.insert_snapshot(&snapshot).await.expect("a snapshot");
+    tx.insert_host(&host()).await.expect("a host");
+    tx.insert_host_task(&task).await.expect("a task");
+    tx.insert_session(&session).await.expect("a session");
+    tx.insert_approval(&open_request()).await.expect("a request");
+    tx.commit().await.expect("commits");
+}
+
+#[tokio::test]
+async fn restored_database_triggers_no_automatic_actions() {
+    let old = ConsoleFixture::new().await;
+    let vault = old.store.vaults().await.expect("vaults")[0].vault.id.clone();
+    old.console.stop().await;
+    insert_operations(&old.store).await;
+    insert_pending_work(&old.store, &vault).await;
+    let backup =
+        old.store.create_backup(&BackupStamp { at: Timestamp(1000), release: "0.0.9".into() }).await.expect("a copy");
+    // It came to its end after the copy was made.
+    let finished = old.dir.path().join("vault/20261101-000000-orders-etcd-backup.db");
+    std::fs::write(&finished, "a whole snapshot").expect("write");
+
+    let restore_dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
+    let key = || MasterKey::read(&old.dir.path().join(KEY_FILE)).expect("a key");
+    let file = std::fs::File::open(backup.path()).expect("the copy");
+    let staged = StagedBackup::read(restore_dir.path(), file, false, false).expect("proven");
+    let store = staged.open(key(), Timestamp(2000)).await.expect("opens");
+    let clock = TestClock::new(Timestamp(30 * DAY));
+    let console = Console::new(store.clone(), Arc::new(clock.clone()), Config::new(restore_dir.path().to_owned()));
+    let summary = console.prepare_restored_database().await.expect("settled").expect("it is a copy");
+    assert_eq!((summary.backup_time, summary.release.as_str(), summary.host_tasks), (Timestamp(1000), "0.0.9", 1));
+    let request = store.approval(&open_request().request.id).await.expect("read").expect("kept").request;
+    assert_eq!(request.state, ApprovalState::Void, "it may have been decided since");
+    let paused: Vec<OperationId> = summary.operations.into_iter().map(|(id, _)| id).collect();
+    assert_eq!(paused, (1..=5).map(operation).collect::<Vec<_>>());
+    assert_eq!(console.prepare_restored_database().await.expect("settled"), None, "once is enough");
+    store.close().await;
+    staged.install(Some(&key()), false, Timestamp(2000)).expect("placed");
+
+    let store = Store::open(restore_dir.path(), MasterKey::load_or_create(restore_dir.path(), None).expect("a key"))
+        .await
+        .expect("opens");
+    let console = Console::new(store.clone(), Arc::new(clock), Config::new(restore_dir.path().to_owned()));
+    console.start().await.expect("up");
+    for n in 1..=5 {
+        let row = store.operation(&operation(n)).await.expect("read").expect("there");
+        assert_eq!(row.state, OperationState::Stuck, "{n}");
+        assert!(row.reason.contains("taken at 1970-01-01 00:00:01 UTC"), "{}", row.reason);
+        let log = store.log(&operation(n)).await.expect("a log");
+        assert_eq!(log.last().map(|entry| entry.kind), Some(LogKind::Restored), "nobody went on");
+    }
+    let handed_over = store.operation(&operation(6)).await.expect("read").expect("there");
+    assert_eq!(handed_over.state, OperationState::FinishedManually);
+    let schedule = store.schedules().await.expect("read").remove(0);
+    assert!(schedule.next_at > Some(Timestamp(30 * DAY)) && schedule.next_drill_at > Some(Timestamp(30 * DAY)));
+    let snapshot = store.snapshots(&Default::default(), 9).await.expect("read").remove(0);
+    assert_eq!(snapshot.state, SnapshotState::Failed);
+    assert!(snapshot.problem.contains("Check the backup storage") && finished.exists(), "{}", snapshot.problem);
+    assert!(store.session("cookie").await.expect("read").is_none());
+    let waiting_task = until_some(SETTLE_TIMEOUT, "the task says that it waits", async || {
+        store.host_tasks().await.expect("read").pop().filter(|task| !task.problem.is_empty())
+    })
+    .await;
+    assert!(waiting_task.problem.contains("restored from a backup"), "{}", waiting_task.problem);
+    let audit = store.audit_page(None, 50).await.expect("rows");
+    let restores = audit.iter().filter(|row| row.action == "console.restore").count();
+    assert_eq!((restores, audit.iter().filter(|row| row.action == "operation.stuck").count()), (1, 5));
+    console.stop().await;
+}
+
+#[tokio::test]
+async fn manually_restored_backup_is_detected_at_startup() {
+    let old = ConsoleFixture::new().await;
+    old.console.stop().await;
+    insert_operations(&old.store).await;
+    let backup =
+        old.store.create_backup(&BackupStamp { at: Timestamp(1000), release: String::new() }).await.expect("a copy");
+    let restore_dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
+    std::fs::copy(backup.path(), restore_dir.path().join("quorate.db")).expect("copied");
+    std::fs::copy(old.dir.path().join(KEY_FILE), restore_dir.path().join(KEY_FILE)).expect("copied");
+    let fixture = ConsoleFixture::with_data_dir(restore_dir).await;
+    let row = fixture.store.operation(&operation(1)).await.expect("read").expect("there");
+    assert_eq!(row.state, OperationState::Stuck);
+    assert!(row.reason.contains("restored from a console backup"), "{}", row.reason);
+    let overview = fixture.console.backups.console_backups(&fixture.view_permit().await).await.expect("copies");
+    assert_eq!(overview.restored.map(|restored| restored.backup_of), Some(Timestamp(1000)));
+    fixture.console.stop().await;
+}

@@ -1,0 +1,41 @@
+//! Numbers in sentences, as a person reads them. Invariant: pure; one of a thing is never many.
+
+/// `1 revision`, `2 revisions`.
+pub fn pluralize(n: u64, noun: &str) -> String {
+    if n == 1 { format!("1 {noun}") } else { format!("{n} {noun}s") }
+}
+
+/// Who stops where all `members` do: `All 3 members stop`.
+pub fn all_members_stop(members: usize) -> String {
+    if members == 1 { "The only member stops".to_owned() } else { format!("All {members} members stop") }
+}
+
+/// Bytes in binary units: `410 KiB`, `1.5 GiB`.
+pub fn format_bytes(value: u64) -> String {
+    const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+    let mut unit = 0;
+    let mut scaled = value;
+    let mut remainder = 0;
+    while scaled >= 1024 && unit + 1 < UNITS.len() {
+        remainder = scaled % 1024;
+        scaled /= 1024;
+        unit += 1;
+    }
+    let tenth = remainder * 10 / 1024;
+    if unit > 0 && scaled < 10 && tenth > 0 {
+        format!("{scaled}.{tenth} {}", UNITS[unit])
+    } else {
+        format!("{scaled} {}", UNITS[unit])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn uses_the_singular_for_a_count_of_one() {
+        assert_eq!([0, 1, 2].map(|n| pluralize(n, "key")), ["0 keys", "1 key", "2 keys"]);
+        assert_eq!([1, 3].map(all_members_stop), ["The only member stops", "All 3 members stop"]);
+    }
+}

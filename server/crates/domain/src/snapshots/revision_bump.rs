@@ -1,0 +1,122 @@
+//! How far a restore raises revisions. Invariant: pure; the answer is never less than what the console saw written since the
+//! snapshot, because a revision that clients have seen must not come again with another content.
+
+use crate::{json_u64::JsonU64, time::Timestamp};
+
+/// At least so many: they cost nothing, and what nobody saw written in a minute is less.
+const MIN_BUMP: u64 = 1_000_000;
+/// Where nothing is known of the cluster since the snapshot: a week at 1500 writes a second (OpenShift's number).
+const FALLBACK_BUMP: u64 = 1_000_000_000;
+
+/// By how many revisions to raise a cluster that is restored at `now` from a snapshot of `revision`, by what was seen of its
+/// revision over time (`marks`, oldest first): what was written since, with a fifth more, for the time after the newest mark
+/// at the fastest pace that was ever seen. `live` is where it is now, as far as somebody can tell: a member that was left behind
+/// tells less than was seen before, which looks like a history that began anew, so both are reckoned and the larger one counts.
+pub fn calculate_bump(
+    marks: &[(Timestamp, JsonU64)],
+    live: Option<JsonU64>,
+    revision: JsonU64,
+    now: Timestamp,
+) -> JsonU64 {
+    let Some(live) = live else { return bump_from_marks(marks, revision, now) };
+    let with_live = [marks, &[(now, live)]].concat();
+    // A newer snapshot than the newest mark, of which there is one a minute, tells nothing of another history.
+    let without_live =
+        marks.last().filter(|(_, newest)| *newest >= revision).map(|_| bump_from_marks(marks, revision, now));
+    bump_from_marks(&with_live, revision, now).max(without_live.unwrap_or_default())
+}
+
+fn bump_from_marks(marks: &[(Timestamp, JsonU64)], revision: JsonU64, now: Timestamp) -> JsonU64 {
+    let marks = current_history(marks);
+    let Some((at, newest)) = marks.last() else { return JsonU64(FALLBACK_BUMP) };
+    let Some(observed) = newest.0.checked_sub(revision.0) else { return JsonU64(FALLBACK_BUMP) };
+    let unobserved = u128::from(now.since(*at)) * peak_write_rate(marks) / 60_000;
+    let written = u128::from(observed) + unobserved;
+    let with_margin = u64::try_from(written + written / 5).unwrap_or(u64::MAX);
+    JsonU64(with_margin.clamp(MIN_BUMP, i64::MAX.unsigned_abs() / 2))
+}
+
+/// The marks that go with the newest one. A restore that raised revisions less, or another cluster's history, leaves marks that go
+/// down: only what came after counts.
+pub fn current_history(marks: &[(Timestamp, JsonU64)]) -> &[(Timestamp, JsonU64)] {
+    let start = marks.windows(2).rposition(|pair| pair[1].1 < pair[0].1).map_or(0, |at| at + 1);
+    marks.get(start..).unwrap_or_default()
+}
+
+/// The most revisions in a minute between two marks.
+fn peak_write_rate(marks: &[(Timestamp, JsonU64)]) -> u128 {
+    let rate = |pair: &[(Timestamp, JsonU64)]| {
+        let millis = u128::from(pair[1].0.since(pair[0].0).max(1));
+        (u128::from(pair[1].1.0.saturating_sub(pair[0].1.0)) * 60_000).div_ceil(millis)
+    };
+    marks.windows(2).map(rate).max().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    const MINUTE: i64 = 60_000;
+
+    fn marks(history: &[(i64, u64)]) -> Vec<(Timestamp, JsonU64)> {
+        history.iter().map(|(minute, revision)| (Timestamp(minute * MINUTE), JsonU64(*revision))).collect()
+    }
+
+    #[test]
+    fn bump_covers_observed_writes_and_the_peak_rate_plus_a_margin() {
+        let history = marks(&[(0, 1000), (1, 10_001_000), (2, 10_002_000)]);
+        // Seen 10 001 000; ten minutes unseen at 10 000 000 a minute.
+        let bump = calculate_bump(&history, None, JsonU64(1000), Timestamp(12 * MINUTE));
+        assert_eq!(bump, JsonU64((10_001_000 + 100_000_000) * 6 / 5));
+        assert_eq!(calculate_bump(&history, None, JsonU64(1000), Timestamp(2 * MINUTE)), JsonU64(10_001_000 * 6 / 5));
+    }
+
+    #[test]
+    fn quiet_cluster_gets_the_minimum_bump_and_unknown_the_fallback() {
+        let quiet = marks(&[(0, 50), (5, 50), (10, 51)]);
+        assert_eq!(calculate_bump(&quiet, None, JsonU64(50), Timestamp(10 * MINUTE)), JsonU64(MIN_BUMP));
+        assert_eq!(calculate_bump(&[], None, JsonU64(50), Timestamp(0)), JsonU64(FALLBACK_BUMP));
+        assert_eq!(
+            calculate_bump(&quiet, None, JsonU64(900), Timestamp(10 * MINUTE)),
+            JsonU64(FALLBACK_BUMP),
+            "not of this history"
+        );
+    }
+
+    #[test]
+    fn marks_from_before_a_restore_do_not_count() {
+        let history = marks(&[(0, 9_000_000_000), (1, 100), (2, 200)]);
+        assert_eq!(calculate_bump(&history, None, JsonU64(100), Timestamp(2 * MINUTE)), JsonU64(MIN_BUMP));
+    }
+
+    #[test]
+    fn lagging_member_does_not_reduce_the_bump() {
+        let history = marks(&[(0, 1_000_000), (1, 10_000_000)]);
+        let bump = |live| calculate_bump(&history, live, JsonU64(1_000_000), Timestamp(MINUTE));
+        assert_eq!(bump(Some(JsonU64(2_000_000))), JsonU64(9_000_000 * 6 / 5));
+        assert_eq!(bump(Some(JsonU64(20_000_000))), JsonU64(19_000_000 * 6 / 5));
+        assert_eq!(calculate_bump(&[], Some(JsonU64(60)), JsonU64(50), Timestamp(0)), JsonU64(MIN_BUMP));
+        let (snapshot_revision, live) = (JsonU64(10_000_500), Some(JsonU64(10_000_600)));
+        assert!(
+            calculate_bump(&history, live, snapshot_revision, Timestamp(MINUTE)) < JsonU64(FALLBACK_BUMP),
+            "it was taken since the newest mark"
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn bump_is_never_less_than_the_observed_writes(
+            steps in proptest::collection::vec((1_i64..100, 0_u64..1_000_000_000), 1..30), later in 0_i64..10_000,
+        ) {
+            let mut history: Vec<(i64, u64)> = vec![(0, 5)];
+            for (minutes, written) in steps {
+                let (at, revision) = history[history.len() - 1];
+                history.push((at + minutes, revision + written));
+            }
+            let newest = history[history.len() - 1];
+            let bump = calculate_bump(&marks(&history), None, JsonU64(5), Timestamp((newest.0 + later) * MINUTE));
+            prop_assert!(bump.0 >= newest.1 - 5 && bump.0 >= MIN_BUMP);
+        }
+    }
+}

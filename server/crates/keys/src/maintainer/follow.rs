@@ -1,0 +1,103 @@
+//! Following a cluster. Invariant: changes are applied in the order in which they were told, off the runtime; a member that
+//! says nothing for long is asked how far it is, and given up when it does not answer.
+
+use super::{IndexSource, SharedIndex, list::task_failure, task::IndexFailure};
+use crate::index::IndexChange;
+use quorate_domain::{Timestamp, json_u64::JsonU64};
+use quorate_etcd::{KeyWatch, WatchBatch};
+use std::{convert::Infallible, sync::Arc, time::Duration};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep_until, timeout_at},
+};
+
+/// A watch that told nothing for so long is asked.
+const QUIET_TIMEOUT: Duration = Duration::from_secs(30);
+/// What comes within this is applied at once: blocks are then written once for many changes.
+const BATCH_WINDOW: Duration = Duration::from_millis(10);
+/// At most so many changes are applied at once.
+const MAX_BATCH_CHANGES: usize = 4096;
+
+/// Follows until that ends.
+pub(super) async fn follow(
+    mut watch: KeyWatch,
+    source: &dyn IndexSource,
+    shared: &Arc<SharedIndex>,
+) -> Result<Infallible, IndexFailure> {
+    shared.mark_resumed()?;
+    let mut quiet_deadline = Instant::now() + QUIET_TIMEOUT;
+    let mut progress_requested = false;
+    loop {
+        let response = tokio::select! {
+            response = watch.next() => response?,
+            () = sleep_until(quiet_deadline) => {
+                if progress_requested {
+                    return Err(IndexFailure::Disconnected("no response from the member for one minute".to_owned()));
+                }
+                watch.request_progress().await?;
+                progress_requested = true;
+                quiet_deadline = Instant::now() + QUIET_TIMEOUT;
+                continue;
+            }
+        };
+        let (batch, failure) = collect_batch(&mut watch, response).await;
+        apply(shared.clone(), batch, source.now()).await?;
+        if let Some(failure) = failure {
+            return Err(failure);
+        }
+        progress_requested = false;
+        quiet_deadline = Instant::now() + QUIET_TIMEOUT;
+    }
+}
+
+/// What came, as it is applied.
+struct ChangeBatch {
+    revision: i64,
+    changes: Vec<IndexChange>,
+}
+
+impl ChangeBatch {
+    fn add(&mut self, response: &WatchBatch) {
+        self.revision = self.revision.max(response.revision);
+        self.changes.extend(response.events.iter().map(IndexChange::from));
+    }
+}
+
+/// The first news and those right behind it, and how the watch ended if it did.
+async fn collect_batch(watch: &mut KeyWatch, first: WatchBatch) -> (ChangeBatch, Option<IndexFailure>) {
+    let mut batch = ChangeBatch { revision: 0, changes: Vec::new() };
+    batch.add(&first);
+    let deadline = Instant::now() + BATCH_WINDOW;
+    while !batch.changes.is_empty() && batch.changes.len() < MAX_BATCH_CHANGES {
+        match timeout_at(deadline, watch.next()).await {
+            Ok(Ok(response)) => batch.add(&response),
+            Ok(Err(error)) => return (batch, Some(error.into())),
+            Err(_) => break,
+        }
+    }
+    (batch, None)
+}
+
+async fn apply(shared: Arc<SharedIndex>, batch: ChangeBatch, at: Timestamp) -> Result<(), IndexFailure> {
+    let revision = u64::try_from(batch.revision).unwrap_or_default();
+    let applied = spawn_blocking(move || {
+        let mut guard = shared.write();
+        let Some(index) = guard.index.as_mut() else { return Ok(()) };
+        index.apply_changes(batch.changes, at);
+        let revision = revision.max(guard.state.revision.0);
+        guard.mark_live(revision)?;
+        drop(guard);
+        shared.publish_revision(revision);
+        Ok(())
+    });
+    applied.await.map_err(task_failure)?
+}
+
+impl SharedIndex {
+    /// The index is followed again from the revision that it shows.
+    fn mark_resumed(&self) -> Result<(), IndexFailure> {
+        let mut guard = self.write();
+        let JsonU64(revision) = guard.state.revision;
+        guard.mark_live(revision)
+    }
+}

@@ -1,0 +1,196 @@
+//! Listing all keys of a cluster. Invariant: what is listed is the cluster at one revision, and changes after it are heard
+//! of from the first page on, so that none is missed; they wait, without values, in bounded memory. Only the first page makes etcd
+//! count all keys, which says how many are to come; how far the others reach is `window`'s.
+
+use super::{
+    IndexSlot, IndexSource, SharedIndex,
+    task::{IndexFailure, REQUEST_TIMEOUT, all_keys_from},
+};
+use crate::index::{IndexChange, KeyIndex};
+use quorate_domain::{Timestamp, json_u64::JsonU64, keys::IndexPhase};
+use quorate_etcd::{
+    EtcdError, KeyWatch, MemberClient, Range, RangeEnd, RangeReply, WatchBatch,
+    pager::PageSize,
+    window::{Window, next_start},
+};
+use std::sync::Arc;
+use tokio::task::spawn_blocking;
+
+/// Keys of the first page, before their size is known.
+const FIRST_PAGE_KEYS: usize = 1000;
+/// Keys of any page. etcd goes through so many in some milliseconds, and those who write wait no longer.
+const MAX_PAGE_KEYS: usize = 8000;
+/// Pages of keys alone. They grow by no more than this, in case the keys to come are longer.
+const PAGE_SIZE: PageSize = PageSize { bytes: 8 << 20, max_growth: 16, max_keys: MAX_PAGE_KEYS };
+/// What etcd may read for a page: also for one of keys alone it reads the values, and throws them away.
+const MAX_READ_BYTES: u64 = 64 << 20;
+/// Changes that wait until all is listed may take so much memory.
+const MAX_BUFFERED_BYTES: usize = 32 << 20;
+
+/// Changes that came while keys were listed.
+#[derive(Default)]
+struct BufferedChanges {
+    changes: Vec<(Vec<IndexChange>, Timestamp)>,
+    bytes: usize,
+}
+
+impl BufferedChanges {
+    fn add(&mut self, response: &WatchBatch, at: Timestamp) -> Result<(), IndexFailure> {
+        let changes: Vec<IndexChange> = response.events.iter().map(IndexChange::from).collect();
+        self.bytes += changes.iter().map(IndexChange::bytes).sum::<usize>();
+        if self.bytes > MAX_BUFFERED_BYTES {
+            return Err(IndexFailure::NeedsRebuild("too many keys changed during indexing".to_owned()));
+        }
+        if !changes.is_empty() {
+            self.changes.push((changes, at));
+        }
+        Ok(())
+    }
+}
+
+/// Lists all keys into a new index, which takes the old one's place when it is whole; the watch goes on from there.
+pub(super) async fn build(
+    client: &MemberClient,
+    source: &dyn IndexSource,
+    shared: &Arc<SharedIndex>,
+) -> Result<KeyWatch, IndexFailure> {
+    let first = Range { end: RangeEnd::Last, limit: FIRST_PAGE_KEYS as i64, keys_only: true, ..Range::default() };
+    // Before the first answer: what is noted while that is made may be further than it.
+    let history = source.revision_history().await;
+    let omits_leases = client.omits_leases(REQUEST_TIMEOUT).await;
+    let mut reply = list(client, &first, omits_leases).await?;
+    let (revision, expected) = (reply.revision, reply.count);
+    let mut watch = client.watch(&all_keys_from(revision + 1), REQUEST_TIMEOUT).await?;
+    let mut index = KeyIndex::default();
+    index.start_at(u64::try_from(revision).unwrap_or_default(), source.now(), &history);
+    let cluster_id = reply.cluster_id;
+    let size = PageSize { max_keys: max_page_keys(client, expected).await, ..PAGE_SIZE };
+    let (mut buffered, mut limit) = (BufferedChanges::default(), FIRST_PAGE_KEYS);
+    let (mut window, mut end) = (Window::ALL, RangeEnd::Last);
+    while let Some(from) = next_start(&reply, end) {
+        window.adapt(&reply, limit);
+        limit = size.next_limit(&reply.pairs, limit);
+        end = window.end(&from);
+        // This member has answered at the revision before, so that it need not ask the others about it again.
+        let next = Range { from, end: end.clone(), limit: limit as i64, revision, serializable: true, ..first.clone() };
+        let request = await_page(list(client, &next, omits_leases), &mut watch, &mut buffered, source);
+        let (inserted, next_reply) = tokio::join!(insert(index, reply), request);
+        (index, reply) = (inserted?, next_reply?);
+        shared.report_progress(&index, expected)?;
+    }
+    index = insert(index, reply).await?;
+    let shared = shared.clone();
+    let task = spawn_blocking(move || {
+        for (changes, at) in buffered.changes {
+            index.apply_changes(changes, at);
+        }
+        shared.replace(index, cluster_id)
+    });
+    task.await.map_err(task_failure)??;
+    Ok(watch)
+}
+
+async fn list(client: &MemberClient, range: &Range, omits_leases: bool) -> Result<RangeReply, EtcdError> {
+    let mut reply = client.range(range, REQUEST_TIMEOUT).await?;
+    if omits_leases {
+        client.add_leases(range, &mut reply, REQUEST_TIMEOUT).await?;
+    }
+    Ok(reply)
+}
+
+/// The next page; what the watch tells meanwhile waits.
+async fn await_page(
+    request: impl Future<Output = Result<RangeReply, EtcdError>>,
+    watch: &mut KeyWatch,
+    buffered: &mut BufferedChanges,
+    source: &dyn IndexSource,
+) -> Result<RangeReply, IndexFailure> {
+    let mut page = std::pin::pin!(request);
+    loop {
+        tokio::select! {
+            reply = &mut page => return reply.map_err(listing_error),
+            response = watch.next() => buffered.add(&response?, source.now())?,
+        }
+    }
+}
+
+fn listing_error(error: EtcdError) -> IndexFailure {
+    match error.is_compacted() {
+        true => IndexFailure::NeedsRebuild("etcd compacted the revision that was being indexed".to_owned()),
+        false => error.into(),
+    }
+}
+
+/// The most keys of a page, by what a key takes in the database; that of the first where the member does not tell.
+async fn max_page_keys(client: &MemberClient, keys: u64) -> usize {
+    let Ok(reply) = client.status(REQUEST_TIMEOUT).await else { return FIRST_PAGE_KEYS };
+    let JsonU64(stored) = reply.status.db_size_in_use;
+    let bytes_per_key = stored / keys.max(1);
+    usize::try_from(MAX_READ_BYTES / bytes_per_key.max(1)).unwrap_or(usize::MAX).clamp(FIRST_PAGE_KEYS, MAX_PAGE_KEYS)
+}
+
+/// Off the runtime: a page can be some hundred thousand keys.
+async fn insert(mut index: KeyIndex, reply: RangeReply) -> Result<KeyIndex, IndexFailure> {
+    let appended = spawn_blocking(move || {
+        index.append(&reply.pairs);
+        index
+    });
+    appended.await.map_err(task_failure)
+}
+
+pub(super) fn task_failure(error: tokio::task::JoinError) -> IndexFailure {
+    IndexFailure::NeedsRebuild(format!("internal console error ({error})"))
+}
+
+impl SharedIndex {
+    /// So much is listed.
+    fn report_progress(&self, new: &KeyIndex, expected: u64) -> Result<(), IndexFailure> {
+        let mut guard = self.write();
+        let mut reserved = guard.reserve_memory(new.bytes());
+        if reserved.is_err() && guard.index.take().is_some() {
+            // The old one makes room for the one that is right.
+            reserved = guard.reserve_memory(new.bytes());
+        }
+        reserved.map_err(|error| {
+            let keys = u128::try_from(new.len().max(1)).unwrap_or(1);
+            let needed = new.bytes() as u128 * u128::from(expected) / keys;
+            let needed = usize::try_from(needed).unwrap_or(usize::MAX).max(new.bytes());
+            IndexFailure::TooLarge { reason: error.to_string(), needed, keys: expected }
+        })?;
+        if guard.index.is_none() {
+            guard.state.phase = IndexPhase::Building;
+            guard.state.keys = JsonU64(new.len() as u64);
+            guard.state.expected = JsonU64(expected);
+            guard.state.bytes = JsonU64(new.bytes() as u64);
+            guard.state.reason.clear();
+        }
+        Ok(())
+    }
+
+    /// Puts a new index in the place of the old one.
+    fn replace(&self, new: KeyIndex, cluster_id: u64) -> Result<(), IndexFailure> {
+        let revision = new.revision();
+        let mut guard = self.write();
+        guard.state.sizes_at = None;
+        guard.index = Some(new);
+        guard.cluster_id = cluster_id;
+        guard.mark_live(revision)?;
+        drop(guard);
+        self.publish_revision(revision);
+        Ok(())
+    }
+}
+
+impl IndexSlot {
+    /// The index is what the cluster was at `revision`.
+    pub(super) fn mark_live(&mut self, revision: u64) -> Result<(), IndexFailure> {
+        self.reserve_memory(0).map_err(|error| {
+            let (needed, keys) = self.index.as_ref().map_or((0, 0), |index| (index.bytes(), index.len() as u64));
+            IndexFailure::TooLarge { reason: error.to_string(), needed, keys }
+        })?;
+        self.state.phase = IndexPhase::Live;
+        self.state.reason.clear();
+        self.state.revision = JsonU64(revision);
+        Ok(())
+    }
+}

@@ -1,0 +1,227 @@
+//! The life of an index: listed, followed, taken up again after a break, listed again where that cannot be. Invariant: an
+//! index is taken up again only where it is the same cluster, and etcd says that it has as many keys at that revision and
+//! the same ones at both ends; otherwise a new one is listed beside it, and the old one can be read until then.
+
+use super::{IndexSlot, IndexSource, SharedIndex, follow, list};
+use crate::index::meta_of;
+use quorate_domain::keys::{IndexPhase, Key, KeyMeta};
+use quorate_etcd::{EtcdError, KeyWatch, MemberClient, Range, RangeEnd, WatchEnd, WatchRange};
+use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// Between two tries to find a member that answers.
+const MIN_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// Between two tries where etcd will not say more by itself: the user may not, or there is no room.
+const SLOW_RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// One answer of a page or a count; generous, because a member that is busy is none that is gone.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Why an index is not followed any more.
+pub(super) enum IndexFailure {
+    /// The member or the way to it.
+    Disconnected(String),
+    /// It cannot be taken up again at the revision that it shows.
+    NeedsRebuild(String),
+    /// The user may not read all keys.
+    Denied,
+    /// It does not fit; so many bytes would, for so many keys.
+    TooLarge { reason: String, needed: usize, keys: u64 },
+}
+
+impl From<EtcdError> for IndexFailure {
+    fn from(error: EtcdError) -> Self {
+        match error {
+            error if error.is_denied() => Self::Denied,
+            error if error.is_compacted() => {
+                Self::NeedsRebuild("etcd compacted revisions that were not yet indexed".to_owned())
+            }
+            error => Self::Disconnected(error.to_string()),
+        }
+    }
+}
+
+impl From<WatchEnd> for IndexFailure {
+    fn from(end: WatchEnd) -> Self {
+        match end {
+            WatchEnd::Compacted(revision) => Self::NeedsRebuild(format!(
+                "etcd compacted the changes before revision {revision} before they were indexed"
+            )),
+            // etcd's word for a watch whose user may not read its range.
+            WatchEnd::Broken(error) => error.into(),
+        }
+    }
+}
+
+/// Keeps the index until it is aborted.
+pub(super) async fn maintain(source: Arc<dyn IndexSource>, shared: Arc<SharedIndex>) {
+    let mut backoff = MIN_BACKOFF;
+    let mut rebuild = true;
+    loop {
+        let mut live_since = None;
+        let failure = match source.client().await {
+            Err(reason) => IndexFailure::Disconnected(reason),
+            Ok(client) => match maintain_with_member(&client, &*source, &shared, rebuild, &mut live_since).await {
+                Ok(never) => match never {},
+                Err(failure) => failure,
+            },
+        };
+        if let Some(live_since) = live_since {
+            rebuild = false;
+            // One that breaks right away is not asked more often for that.
+            if Instant::elapsed(&live_since) > MAX_BACKOFF {
+                backoff = MIN_BACKOFF;
+            }
+        }
+        match failure {
+            IndexFailure::Disconnected(reason) => shared.mark_behind(format!("Reconnecting the watch: {reason}.")),
+            IndexFailure::NeedsRebuild(reason) => {
+                rebuild = true;
+                shared.mark_behind(format!("Rebuilding the key index: {reason}."));
+            }
+            IndexFailure::Denied => {
+                rebuild = true;
+                let reason = "The key index is unavailable because the cluster's etcd user cannot list all keys. Keys \
+                     are read directly from etcd.";
+                shared.write().clear(IndexPhase::Off, reason.to_owned());
+                sleep(SLOW_RETRY_INTERVAL).await;
+            }
+            IndexFailure::TooLarge { reason, needed, keys } => {
+                rebuild = true;
+                shared.write().clear(
+                    IndexPhase::TooLarge,
+                    format!("The key index is unavailable: {reason}. Keys are read directly from etcd."),
+                );
+                shared.wait_for_memory(&*source, needed, keys).await;
+            }
+        }
+        sleep(backoff).await;
+        backoff = (backoff * 2).min(MAX_BACKOFF);
+    }
+}
+
+/// With one member; `since` is when the index became what the cluster is.
+async fn maintain_with_member(
+    client: &MemberClient,
+    source: &dyn IndexSource,
+    shared: &Arc<SharedIndex>,
+    rebuild: bool,
+    live_since: &mut Option<Instant>,
+) -> Result<std::convert::Infallible, IndexFailure> {
+    let identity = if rebuild { None } else { shared.read().identity() };
+    let watch = match identity {
+        Some(identity) => resume(client, identity).await?,
+        None => list::build(client, source, shared).await?,
+    };
+    *live_since = Some(Instant::now());
+    follow::follow(watch, source, shared).await
+}
+
+/// What the index is of.
+struct IndexIdentity {
+    cluster_id: u64,
+    revision: u64,
+    keys: u64,
+    first_and_last: Option<[(Key, KeyMeta); 2]>,
+}
+
+impl IndexSlot {
+    fn identity(&self) -> Option<IndexIdentity> {
+        let index = self.index.as_ref()?;
+        let (revision, keys) = (index.revision(), index.len() as u64);
+        Some(IndexIdentity { cluster_id: self.cluster_id, revision, keys, first_and_last: index.first_and_last() })
+    }
+}
+
+/// Takes the watch up again at the revision that is known, if the cluster is still the same.
+async fn resume(client: &MemberClient, identity: IndexIdentity) -> Result<KeyWatch, IndexFailure> {
+    let revision = i64::try_from(identity.revision).unwrap_or(i64::MAX);
+    let range = Range { end: RangeEnd::Last, revision, count_only: true, ..Range::default() };
+    let reply = match client.range(&range, REQUEST_TIMEOUT).await {
+        Err(error) if error.is_future_revision() => {
+            return Err(IndexFailure::NeedsRebuild(
+                "the cluster's revision is older than the index, for example after a restore".to_owned(),
+            ));
+        }
+        reply => reply?,
+    };
+    if reply.cluster_id != identity.cluster_id {
+        return Err(IndexFailure::NeedsRebuild("the cluster ID has changed, for example after a restore".to_owned()));
+    }
+    let mismatch =
+        || IndexFailure::NeedsRebuild("the cluster's keys do not match the index at the same revision".to_owned());
+    if reply.count != identity.keys {
+        return Err(mismatch());
+    }
+    for (key, meta) in identity.first_and_last.into_iter().flatten() {
+        let single_key = Range { revision, keys_only: true, ..Range::single(key.0) };
+        let actual = client
+            .range(&single_key, REQUEST_TIMEOUT)
+            .await?
+            .pairs
+            .into_iter()
+            .next()
+            .map(|pair| meta_of(&pair, false));
+        let revisions = |meta: &KeyMeta| (meta.create_revision, meta.mod_revision);
+        if actual.as_ref().map(revisions) != Some(revisions(&meta)) {
+            return Err(mismatch());
+        }
+    }
+    Ok(client.watch(&all_keys_from(revision), REQUEST_TIMEOUT).await?)
+}
+
+/// How many keys there are now; none when nobody says.
+async fn count_keys(source: &dyn IndexSource) -> Option<u64> {
+    let range = Range { end: RangeEnd::Last, count_only: true, ..Range::default() };
+    let client = source.client().await.ok()?;
+    client.range(&range, REQUEST_TIMEOUT).await.ok().map(|reply| reply.count)
+}
+
+/// Bytes for `now` keys, when `keys` take `needed`.
+fn scaled_bytes(needed: usize, keys: u64, current_keys: u64) -> usize {
+    let bytes = needed as u128 * u128::from(current_keys) / u128::from(keys.max(1));
+    usize::try_from(bytes).unwrap_or(usize::MAX)
+}
+
+/// Every change from `start` on.
+pub(super) fn all_keys_from(start: i64) -> WatchRange {
+    WatchRange { end: RangeEnd::Last, start, ..WatchRange::default() }
+}
+
+impl SharedIndex {
+    /// The index, if there is one, is of an earlier moment.
+    fn mark_behind(&self, reason: String) {
+        let mut guard = self.write();
+        guard.state.phase = if guard.index.is_some() { IndexPhase::Behind } else { IndexPhase::Building };
+        guard.state.reason = reason;
+    }
+
+    /// Waits until an index would fit: there is more room, or there are fewer keys than those `keys` that take `needed` bytes.
+    async fn wait_for_memory(&self, source: &dyn IndexSource, needed: usize, keys: u64) {
+        loop {
+            sleep(SLOW_RETRY_INTERVAL).await;
+            let current_keys = count_keys(source).await.unwrap_or(keys);
+            if self
+                .read()
+                .reservation
+                .as_ref()
+                .is_some_and(|reservation| reservation.would_fit(scaled_bytes(needed, keys, current_keys)))
+            {
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn estimated_size_scales_with_the_key_count() {
+        assert_eq!(scaled_bytes(1000, 100, 10), 100);
+        assert_eq!(scaled_bytes(1000, 100, 200), 2000);
+        assert_eq!(scaled_bytes(0, 0, 5), 0);
+        assert_eq!(scaled_bytes(usize::MAX, 1, u64::MAX), usize::MAX);
+    }
+}

@@ -1,0 +1,76 @@
+//! What people press: proceed, retry, skip, undo, cancel, hand over. Invariant: a choice is an entry of the log like any other, legal
+//! only where `domain::operation` says so; carrying it on is the engine's work.
+
+use super::{Engine, runnable_plan, step_index};
+use crate::error::OperationError;
+use quorate_domain::{
+    OperationId,
+    operation::{LogEntry, LogKind, OperationAction, Progress, available_actions},
+};
+use quorate_store::{OperationRow, Tx};
+
+impl Engine {
+    /// Writes a person's choice into the log within `tx`; after the commit call `told` and `resume`. Of an operation that
+    /// this console cannot run only handing over is open.
+    ///
+    /// # Errors
+    /// The choice is not open now, in words.
+    pub async fn apply_action(
+        &self,
+        tx: &mut Tx,
+        row: &OperationRow,
+        action: OperationAction,
+        actor: &str,
+    ) -> Result<(LogEntry, Progress), OperationError> {
+        let progress = self.progress(row).await?;
+        let plan = match runnable_plan(row) {
+            Ok(plan) => Some(plan),
+            Err(_) if action == OperationAction::FinishManually => None,
+            Err(reason) => return Err(OperationError::InvalidState(reason)),
+        };
+        let steps = plan.as_ref().map(|p| p.steps.as_slice()).unwrap_or_default();
+        let skippable: Vec<bool> = steps.iter().map(|s| s.skippable).collect();
+        if !available_actions(&progress, &skippable, plan.as_ref().and_then(|p| p.point_of_no_return)).contains(&action)
+        {
+            return Err(OperationError::InvalidState(format!(
+                "“{}” is not possible while the operation is in the state “{}”",
+                action_label(action),
+                progress.state.label()
+            )));
+        }
+        let step = progress.next_step().unwrap_or(0);
+        let (step, kind) = match action {
+            OperationAction::Retry => {
+                let undo_failed =
+                    progress.steps.iter().rposition(|s| *s == quorate_domain::operation::StepState::UndoFailed);
+                (undo_failed.unwrap_or(step), LogKind::Retried)
+            }
+            OperationAction::Proceed => (step, LogKind::Proceeded),
+            OperationAction::Skip => (step, LogKind::Skipped),
+            OperationAction::Undo => (step, LogKind::UndoRequested),
+            OperationAction::Cancel => (step, LogKind::CancelRequested),
+            OperationAction::FinishManually => (step, LogKind::FinishedManually),
+        };
+        let (entry, progress) = tx.append_log(&row.id, step_index(step), kind, actor, self.now()).await?;
+        if !progress.state.is_unfinished() {
+            self.audit_outcome(tx, &row.id, &progress, "").await?;
+        }
+        Ok((entry, progress))
+    }
+
+    /// Tells who watches what `steer` wrote, once it is committed: whoever is told reads it.
+    pub fn publish_action(&self, id: &OperationId, entry: &LogEntry, progress: &Progress) {
+        self.0.events.progress_changed(id, Some(entry), progress);
+    }
+}
+
+fn action_label(action: OperationAction) -> &'static str {
+    match action {
+        OperationAction::Proceed => "Continue",
+        OperationAction::Retry => "Retry",
+        OperationAction::Skip => "Skip",
+        OperationAction::Undo => "Roll back",
+        OperationAction::Cancel => "Cancel",
+        OperationAction::FinishManually => "Finish manually",
+    }
+}

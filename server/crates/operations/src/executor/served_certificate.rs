@@ -1,0 +1,42 @@
+//! Compares the certificate that a member serves with the file on its host.
+
+use super::StepExecutor;
+use crate::{
+    effect::{ClusterTarget, LaneLocation, MemberTarget},
+    error::OperationError,
+};
+use quorate_remote::Command;
+use std::time::Duration;
+
+const DEADLINE: Duration = Duration::from_secs(3);
+
+impl StepExecutor {
+    /// Whether `member` serves the certificate at `path`; the inner error says why not.
+    pub(super) async fn check_served_certificate(
+        &self,
+        location: &LaneLocation,
+        (cluster, member, use_peer_port): (&ClusterTarget, &MemberTarget, bool),
+        path: &str,
+    ) -> Result<Result<(), String>, OperationError> {
+        let url = if use_peer_port { &member.peer_url } else { &member.client_url };
+        let served = async {
+            let target = MemberTarget { client_url: url.clone(), ..member.clone() };
+            self.planner.client(cluster, &target).await?.endpoint().served_certificates(DEADLINE).await
+        };
+        let served = match served.await {
+            Ok(served) => served,
+            // Firewalls commonly open the peer port to members only.
+            Err(reason) if use_peer_port => {
+                self.print(location, format!("not checked, because the console cannot reach {url}: {reason}"));
+                return Ok(Ok(()));
+            }
+            Err(reason) => return Ok(Err(format!("{url}: {reason}"))),
+        };
+        let (name, host) = self.connect_host(location).await?;
+        let file = host.run(Command::new(["cat".to_owned(), path.to_owned()]).root()).await;
+        let file = file.map_err(|source| OperationError::Host { host: name, source })?;
+        let fingerprint = |pem: &str| quorate_pki::inspect(pem).ok().map(|info| info.fingerprint);
+        let same = fingerprint(&served).is_some_and(|served| fingerprint(&file.text()) == Some(served));
+        Ok(if same { Ok(()) } else { Err(format!("{url} does not serve the certificate in {path}")) })
+    }
+}

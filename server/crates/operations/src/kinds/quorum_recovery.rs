@@ -1,0 +1,389 @@
+//! A cluster that lost its quorum begins again from what is left: a survivor's data and log, its database, or a snapshot. Invariant:
+//! refused while a majority can come back by itself; a host that is not reached, or has not mounted its disk, is gone on without only
+//! once a person says so, and is given up only with the step that lets clients in; no live data directory and no member's configuration ever
+//! holds `force-new-cluster`. Facts come from `look`, the order from `steps`; new members are then restored as any (`restore_in_place`).
+
+use super::restore_in_place::{
+    MemberRestore, RestorePlanBuilder,
+    inspect::{HostInspection, MemberHost},
+    settings::open_and_closed_configs,
+    unusable_config,
+};
+use crate::{
+    context::Planner,
+    effect::{ClusterTarget, HostCleanup, MemberTarget, SnapshotRef},
+    error::PlanError,
+    membership,
+    plan::Plan,
+    provision::login,
+    restoring::{self, InheritedAlarms, smallest_quota},
+    steps::{
+        binaries::Release,
+        hold::PriorUnitState,
+        rescue::RecoveryEtcd,
+        restore::{RestoreSpec, STOP_WITHOUT_QUORUM_SECONDS, processing_seconds},
+    },
+};
+use quorate_domain::{
+    HostId,
+    cluster::{ClusterMemberRecord, ClusterRecord},
+    operation::OperationKind,
+    snapshots::{RecoverySource, RescueParams, Snapshot, SurvivingData, Survivor, SurvivorState},
+};
+
+mod checks;
+mod inspect;
+mod steps;
+mod voters;
+
+pub use inspect::survivors;
+
+use inspect::SurvivorReport;
+use steps::{DataSource, ExcludedMember, RecoveryPlanBuilder};
+
+const KIND: OperationKind = OperationKind::RescueCluster;
+
+pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<Plan, PlanError> {
+    super::ensure_token(planner, &mut params.token)?;
+    let record = membership::load_record(planner, &params.cluster).await?;
+    if record.token == params.token {
+        return Err(PlanError::field(
+            "token",
+            "The cluster already uses this token. Quorum recovery requires a new token",
+        ));
+    }
+    let report = inspect::inspect_survivors(planner, &record, &params.token, &params.unfenced).await?;
+    let source = match params.source.take() {
+        Some(source) => source,
+        None => best_source(&report)?,
+    };
+    params.source = Some(source.clone());
+    let mut inputs = SourceInputs { snapshot: None, release: None };
+    if let RecoverySource::Snapshot { snapshot } = &source {
+        inputs.snapshot = Some(restoring::load_snapshot(planner, snapshot).await?);
+    }
+    if let RecoverySource::Survivor { host } = &source
+        && let (Some(arch), Some(version)) =
+            (report.archs.get(host), report.inspection(host).and_then(|inspection| inspection.etcd_version))
+    {
+        inputs.release = inspect::newest_patch(&planner.inventory.download_url(), version, *arch).await;
+    }
+    let source_revision = match &inputs.snapshot {
+        Some(snapshot) => snapshot.revision,
+        None => report.member_data(source_host(&source)).and_then(|remains| remains.revision),
+    };
+    let newest_revision = report.survivors.iter().filter_map(|s| s.data.as_ref()?.revision).max();
+    restoring::fill_in_bump(planner, &mut params.bump, source_revision, Some(&record.id), newest_revision).await?;
+    build_plan(&record, &params, &source, &report, &inputs)
+}
+
+/// What belongs to the way that was chosen.
+struct SourceInputs {
+    snapshot: Option<Snapshot>,
+    /// What the throw-away etcd runs; what is installed if none.
+    release: Option<Release>,
+}
+
+fn source_host(source: &RecoverySource) -> Option<&HostId> {
+    match source {
+        RecoverySource::Survivor { host } | RecoverySource::Database { host } => Some(host),
+        RecoverySource::Snapshot { .. } => None,
+    }
+}
+
+fn best_source(report: &SurvivorReport) -> Result<RecoverySource, PlanError> {
+    let options = report.options(None);
+    let is_usable = |source: &RecoverySource| source_host(source).is_none_or(|host| report.inspection(host).is_some());
+    let best = options.into_iter().find(|option| option.refused.is_empty() && is_usable(&option.source));
+    best.map(|option| option.source).ok_or_else(|| {
+        let message = "No surviving member has usable data, and this cluster has no valid snapshot. Select or upload a \
+             snapshot";
+        PlanError::field("way", message)
+    })
+}
+
+impl SurvivorReport {
+    fn member_host(&self, host: &HostId) -> Option<&MemberHost> {
+        self.member_hosts.iter().find(|member_host| member_host.host.id == *host)
+    }
+
+    fn inspection(&self, host: &HostId) -> Option<&HostInspection> {
+        self.member_host(host)?.inspection.as_ref().ok()
+    }
+
+    fn member_data(&self, host: Option<&HostId>) -> Option<&SurvivingData> {
+        self.survivors.iter().find(|s| s.host.is_some() && s.host.as_ref() == host)?.data.as_ref()
+    }
+
+    fn survivor(&self, name: &str) -> Option<&Survivor> {
+        self.survivors.iter().find(|survivor| survivor.member == name)
+    }
+}
+
+/// What becomes of a member.
+enum MemberDisposition<'a> {
+    /// It goes on.
+    Included(&'a MemberHost, &'a HostInspection),
+    /// Its host is reached, and it cannot take part: why.
+    Excluded(&'a MemberHost, String),
+    /// Its host is not reached, or its etcd cannot be stopped: why.
+    Unfenced(&'a MemberHost, String),
+    /// Nobody knows its host, so nobody can stop it there.
+    Unknown,
+}
+
+fn disposition<'a>(report: &'a SurvivorReport, member: &ClusterMemberRecord) -> MemberDisposition<'a> {
+    let Some(member_host) = report.member_hosts.iter().find(|member_host| member_host.member.name == member.name)
+    else {
+        return MemberDisposition::Unknown;
+    };
+    let survivor = report.survivor(&member.name);
+    let presence = survivor.map_or(SurvivorState::Unknown, |survivor| survivor.state);
+    if matches!(presence, SurvivorState::Unreachable | SurvivorState::Unknown) {
+        return MemberDisposition::Unfenced(
+            member_host,
+            survivor.map_or_else(String::new, |survivor| survivor.problem.clone()),
+        );
+    }
+    if let Err(reason) = member.layout.check_controllable() {
+        return MemberDisposition::Unfenced(member_host, reason);
+    }
+    if let Some(reason) = survivor.and_then(Survivor::read_error) {
+        return MemberDisposition::Excluded(member_host, format!("cannot read its data: {reason}"));
+    }
+    match &member_host.inspection {
+        Err(reason) => MemberDisposition::Excluded(member_host, reason.clone()),
+        Ok(inspection) if inspection.owner.is_empty() => {
+            MemberDisposition::Excluded(member_host, format!("{} not found", member.data_dir))
+        }
+        Ok(inspection) if inspection.token_used => {
+            MemberDisposition::Excluded(member_host, "an earlier operation already used this token on the host".into())
+        }
+        Ok(inspection) => match (inspection.etcd_version, inspection.etcdutl_version) {
+            (Some(etcd), Some(etcdutl)) if etcd == etcdutl => MemberDisposition::Included(member_host, inspection),
+            (Some(etcd), Some(etcdutl)) => MemberDisposition::Excluded(
+                member_host,
+                format!("etcdutl version {etcdutl} does not match etcd version {etcd}"),
+            ),
+            (Some(_), None) => MemberDisposition::Excluded(member_host, "etcdutl not found".into()),
+            (None, _) => MemberDisposition::Excluded(member_host, "etcd not found".into()),
+        },
+    }
+}
+
+fn build_plan(
+    record: &ClusterRecord,
+    params: &RescueParams,
+    source: &RecoverySource,
+    report: &SurvivorReport,
+    inputs: &SourceInputs,
+) -> Result<Plan, PlanError> {
+    let dispositions: Vec<(&ClusterMemberRecord, MemberDisposition<'_>)> =
+        record.members.iter().map(|m| (m, disposition(report, m))).collect();
+    let mut checks = vec![checks::no_quorum_check(params, report)];
+    checks.extend(
+        dispositions.iter().map(|(member, disposition)| checks::member_check(params, report, member, disposition)),
+    );
+    let included: Vec<ClusterMemberRecord> = dispositions
+        .iter()
+        .filter(|(_, disposition)| matches!(disposition, MemberDisposition::Included(..)))
+        .map(|(member, _)| (*member).clone())
+        .collect();
+    let initial_cluster: Vec<String> = included.iter().map(|m| format!("{}={}", m.name, m.peer_url)).collect();
+    let initial_cluster = initial_cluster.join(",");
+    let (mut restores, mut member_data, mut excluded, mut unfenced) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for (member, disposition) in &dispositions {
+        match disposition {
+            MemberDisposition::Included(member_host, inspection) => {
+                match open_and_closed_configs(member, inspection.open_config(), &initial_cluster, &params.token) {
+                    Ok((open, closed)) => {
+                        let spec = restore_spec(member_host, inspection, &initial_cluster, params);
+                        member_data.push(report.member_data(Some(&member_host.host.id)));
+                        checks.extend(checks::host_checks(
+                            member_host,
+                            inspection,
+                            params.bump,
+                            source,
+                            report,
+                            inputs,
+                        ));
+                        restores.push(MemberRestore {
+                            member_host,
+                            inspection,
+                            open_config: open,
+                            closed_config: closed,
+                            spec,
+                        });
+                    }
+                    Err(reason) => checks.push(unusable_config(&member.name, reason)),
+                }
+            }
+            MemberDisposition::Excluded(member_host, _) => {
+                excluded.extend(excluded_member(report, member, member_host))
+            }
+            MemberDisposition::Unfenced(member_host, _) => {
+                unfenced.push(fence_task(record, member, member_host, params))
+            }
+            MemberDisposition::Unknown => {}
+        }
+    }
+    checks.push(checks::source_check(source, report, inputs, &restores));
+    checks.extend(inputs.snapshot.iter().flat_map(restoring::snapshot_checks));
+    let quota = smallest_quota(restores.iter().map(|restore| &restore.open_config));
+    let inherited = match (&inputs.snapshot, report.member_data(source_host(source))) {
+        (Some(snapshot), _) => InheritedAlarms::for_snapshot(snapshot, quota),
+        (None, Some(data)) => InheritedAlarms { alarms: Some(data.alarms.clone()), bytes: data.db_bytes.0, quota },
+        (None, None) => InheritedAlarms { quota, ..InheritedAlarms::default() },
+    };
+    checks.extend(inherited.checks());
+    let seconds =
+        report.member_data(source_host(source)).map_or(120, |member_data| processing_seconds(member_data.bytes.0));
+    let data_source = data_source(source, inputs, &restores, seconds);
+    let hosts: Vec<&MemberHost> = restores
+        .iter()
+        .map(|restore| restore.member_host)
+        .chain(report.member_hosts.iter().filter(|member_host| {
+            excluded.iter().any(|member: &ExcludedMember<'_>| member.host.id == member_host.host.id)
+        }))
+        .collect();
+    let (hosts, logins) =
+        hosts.iter().map(|member_host| (member_host.host.id.clone(), login(&member_host.host))).unzip();
+    let builder = RecoveryPlanBuilder {
+        restore: RestorePlanBuilder {
+            target: ClusterTarget {
+                members: included.iter().map(MemberTarget::from).collect(),
+                ..ClusterTarget::from(record)
+            },
+            members: restores,
+            inherited,
+            stop_seconds: STOP_WITHOUT_QUORUM_SECONDS,
+            content: inputs.snapshot.as_ref().and_then(|snapshot| snapshot.content.as_ref()),
+            token: &params.token,
+            // Of a survivor's data it is only known once that was opened.
+            revision: inputs.snapshot.as_ref().and_then(|snapshot| restoring::initial_revision(snapshot, params.bump)),
+            responding_voters: &[],
+            down: None,
+        },
+        member_data,
+        source: data_source,
+        excluded,
+        unfenced,
+        members_before: &record.members,
+        members_after: included,
+    };
+    let (steps, point_of_no_return) = builder.build().map_err(PlanError::Malformed)?;
+    Ok(Plan {
+        kind: KIND.name().into(),
+        kind_version: KIND.traits().version,
+        title: format!("Recover {} from {}", record.name, checks::describe_source(source, report, inputs)),
+        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
+        cluster: Some(record.id.clone()),
+        cluster_name: record.name.clone(),
+        hosts,
+        steps,
+        checks,
+        warnings: checks::warnings(record, params, (report, inputs), &dispositions, &builder),
+        notes: checks::notes(params, &builder),
+        point_of_no_return: Some(point_of_no_return),
+        expected_seconds: 60,
+        class: KIND.traits().class,
+        confirm: Some(record.name.clone()),
+        logins,
+    })
+}
+
+fn restore_spec<'a>(
+    member_host: &'a MemberHost,
+    inspection: &'a HostInspection,
+    initial_cluster: &'a str,
+    params: &'a RescueParams,
+) -> RestoreSpec<'a> {
+    RestoreSpec {
+        data_dir: &member_host.member.data_dir,
+        wal_dir: inspection.wal_dir.as_deref(),
+        owner: &inspection.owner,
+        etcdutl: &inspection.etcdutl,
+        name: &member_host.member.name,
+        peer_url: &member_host.member.peer_url,
+        initial_cluster,
+        token: &params.token,
+        bump: params.bump.number().map(|number| number.0),
+    }
+}
+
+fn data_source<'a>(
+    source: &RecoverySource,
+    inputs: &SourceInputs,
+    restores: &[MemberRestore<'a>],
+    seconds: u32,
+) -> DataSource<'a> {
+    match (source, &inputs.snapshot) {
+        (_, Some(snapshot)) => {
+            let (snapshot, has_checksum): (SnapshotRef, bool) = restoring::snapshot_ref(snapshot);
+            DataSource::Vault { snapshot, has_checksum }
+        }
+        (RecoverySource::Survivor { host }, None) => {
+            match restores.iter().find(|restore| restore.member_host.host.id == *host) {
+                Some(restore) => {
+                    let (spec, installed) = (restore.spec.clone(), restore.inspection.config.binary.as_str());
+                    let temp_etcd = RecoveryEtcd {
+                        spec,
+                        installed_binary: installed,
+                        release: inputs.release.clone(),
+                        timeout_seconds: seconds,
+                    };
+                    DataSource::DatabaseAndWal { host: host.clone(), temp_etcd }
+                }
+                // A failed check says so.
+                None => DataSource::Database { host: host.clone() },
+            }
+        }
+        (RecoverySource::Database { host }, None) => DataSource::Database { host: host.clone() },
+        // Its snapshot is looked up before: there is no such plan.
+        (RecoverySource::Snapshot { .. }, None) => DataSource::Database { host: HostId::from_random([0; 10]) },
+    }
+}
+
+fn excluded_member<'a>(
+    report: &'a SurvivorReport,
+    member: &'a ClusterMemberRecord,
+    member_host: &'a MemberHost,
+) -> Option<ExcludedMember<'a>> {
+    let survivor = report.survivor(&member.name)?;
+    // Without a unit there is nothing to hold.
+    (survivor.state != SurvivorState::Absent).then_some(ExcludedMember {
+        member,
+        host: &member_host.host,
+        prior_state: PriorUnitState::new(
+            report.held.contains(&member_host.host.id),
+            // Without its disk it has forgotten what it confirmed: undo starts no such etcd.
+            matches!(survivor.state, SurvivorState::Running | SurvivorState::Failed) && survivor.unmounted.is_empty(),
+        ),
+        has_data: survivor.data.is_some(),
+        wal_dir: member_host.inspection.as_ref().ok().and_then(|inspection| inspection.wal_dir.as_deref()),
+        bytes: survivor.data.as_ref().map_or(0, |data| data.bytes.0),
+    })
+}
+
+fn fence_task(
+    record: &ClusterRecord,
+    member: &ClusterMemberRecord,
+    member_host: &MemberHost,
+    params: &RescueParams,
+) -> HostCleanup {
+    HostCleanup {
+        host: member_host.host.id.clone(),
+        host_name: member_host.host.name.clone(),
+        cluster_name: record.name.clone(),
+        member: member.name.clone(),
+        peer_url: member.peer_url.clone(),
+        data_dir: member.data_dir.clone(),
+        layout: member.layout.clone(),
+        // What its configuration says there, not what the rescued cluster has from now on.
+        cluster_token: record.token.clone(),
+        token: params.token.clone(),
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,304 @@
+//! What is held against a rescue before it starts, and what a person is told of it. Invariant: pure.
+
+use super::{
+    MemberDisposition, SourceInputs, SurvivorReport, source_host,
+    steps::{DataSource, RecoveryPlanBuilder},
+};
+use crate::{
+    kinds::restore_in_place::{
+        MemberRestore,
+        inspect::{HostInspection, MemberHost},
+    },
+    restoring,
+};
+use quorate_domain::{
+    HostId,
+    cluster::{ClusterMemberRecord, ClusterRecord},
+    plan::{Check, Verdict},
+    snapshots::{RecoverySource, RescueParams, RevisionBump, Survivor, restart_advice},
+    version::Version,
+};
+
+/// What becomes of a member, and whether that is agreed to.
+pub(super) fn member_check(
+    params: &RescueParams,
+    report: &SurvivorReport,
+    member: &ClusterMemberRecord,
+    disposition: &MemberDisposition<'_>,
+) -> Check {
+    let name = &member.name;
+    let declared_off = |host: &HostId| params.unfenced.contains(host);
+    let unmounted = report.survivor(name).is_some_and(|survivor| !survivor.unmounted.is_empty());
+    let declared_excluded = |host: &HostId| params.excluded.contains(host);
+    match disposition {
+        MemberDisposition::Included(member_host, _) | MemberDisposition::Excluded(member_host, _)
+            if declared_off(&member_host.host.id) =>
+        {
+            let message = format!("{} was declared powered off or isolated, but is reachable", member_host.host.name);
+            Check::new(
+                "fenced",
+                name,
+                Verdict::Fail,
+                message,
+                "Remove the host from that list, because its data must be considered too",
+            )
+        }
+        MemberDisposition::Included(member_host, _) | MemberDisposition::Excluded(member_host, _)
+            if declared_excluded(&member_host.host.id) && !unmounted =>
+        {
+            let message =
+                format!("{} was excluded for a missing data disk, but the disk is mounted", member_host.host.name);
+            Check::new(
+                "survivor",
+                name,
+                Verdict::Fail,
+                message,
+                "Remove the host from that list, because its data must be considered too",
+            )
+        }
+        MemberDisposition::Excluded(member_host, reason) if unmounted && !declared_excluded(&member_host.host.id) => {
+            let advice = "Mount the disk and refresh, because it may hold the most recent data. If the disk is permanently \
+             lost, exclude this host (`left_out`)";
+            Check::new("survivor", name, Verdict::Fail, reason, advice)
+        }
+        MemberDisposition::Included(member_host, _) => {
+            let survivor = report.survivor(name);
+            let data_summary = survivor.map_or_else(String::new, describe_data);
+            if report.held.contains(&member_host.host.id) {
+                let message = format!("included; {data_summary}; an unfinished operation blocks etcd from starting");
+                let advice = "Rolling back that operation, if possible, may restore the whole cluster. Quorum recovery \
+                 supersedes a paused operation, and rolling back the recovery leaves etcd blocked on this host";
+                return Check::new("survivor", name, Verdict::Warn, message, advice);
+            }
+            if survivor.is_some_and(|survivor| !survivor.moved_data_path.is_empty()) {
+                let advice = "Inspect the data that was moved aside first. If it is newer than the recovery source, \
+                     move it back";
+                return Check::new("survivor", name, Verdict::Warn, format!("included; {data_summary}"), advice);
+            }
+            Check::new("survivor", name, Verdict::Pass, format!("included; {data_summary}"), "")
+        }
+        MemberDisposition::Excluded(_, reason) => {
+            let advice = "The member is stopped and its data is kept. Add it as a new member afterwards";
+            Check::new("survivor", name, Verdict::Warn, format!("excluded: {reason}"), advice)
+        }
+        MemberDisposition::Unfenced(member_host, reason) if declared_off(&member_host.host.id) => {
+            let message = format!("{reason}; declared powered off or isolated");
+            let advice = "Until the console fences this host, its old etcd can start and serve stale data to clients";
+            Check::new("fenced", name, Verdict::Warn, message, advice)
+        }
+        MemberDisposition::Unfenced(_, reason) => {
+            let advice = "Make sure that the host is powered off or isolated from the other members and from clients, then \
+             confirm this";
+            Check::new("fenced", name, Verdict::Fail, reason, advice)
+        }
+        MemberDisposition::Unknown => Check::new(
+            "fenced",
+            name,
+            Verdict::Fail,
+            "host not registered, so the console cannot stop the old etcd when the host returns",
+            "Add the host first, using the address in its peer URL, even if it is down. Then confirm that it \
+             is powered off",
+        ),
+    }
+}
+
+/// What a host that goes on needs.
+pub(super) fn host_checks(
+    member_host: &MemberHost,
+    inspection: &HostInspection,
+    bump: RevisionBump,
+    source: &RecoverySource,
+    report: &SurvivorReport,
+    inputs: &SourceInputs,
+) -> Vec<Check> {
+    let name = &member_host.host.name;
+    let mut checks = Vec::new();
+    if let (Some(snapshot), Some(etcd)) = (&inputs.snapshot, inspection.etcd_version) {
+        checks.push(restoring::version_check(name, snapshot, etcd, bump));
+    } else if let Some(etcd) =
+        inspection.etcd_version.filter(|etcd| *etcd < Version::FIRST_WITH_BUMP && bump != RevisionBump::Disabled)
+    {
+        let message =
+            format!("etcd {etcd} does not support a revision bump; {} or later is required", Version::FIRST_WITH_BUMP);
+        let advice = "Recover without a revision bump, and restart all clients that watch keys";
+        checks.push(Check::new("version", name, Verdict::Fail, message, advice));
+    }
+    let own_bytes = report.member_data(Some(&member_host.host.id)).map_or(0, |data| data.bytes.0);
+    let source_bytes = inputs
+        .snapshot
+        .as_ref()
+        .map(|snapshot| snapshot.bytes)
+        .or_else(|| report.member_data(source_host(source)).map(|r| r.db_bytes));
+    // What is opened is copied once more, and etcd allots a log of its own for it.
+    let temp_etcd_bytes =
+        if source_host(source) == Some(&member_host.host.id) { own_bytes + restoring::WAL_BYTES } else { 0 };
+    // Beside those a cold copy, and what comes of it twice and a half.
+    let database = source_bytes.map_or(0, |bytes| bytes.0.saturating_mul(5) / 2);
+    let needed = own_bytes + temp_etcd_bytes + database + restoring::WAL_BYTES;
+    checks.push(restoring::data_disk_check(name, needed, inspection.data_free_bytes));
+    checks.extend(inspection.v2_check(name));
+    // All but the host whose own data it is get it through the console.
+    if source_host(source) != Some(&member_host.host.id) {
+        checks.push(restoring::staging_check(
+            name,
+            source_bytes.map_or(0, |bytes| bytes.0),
+            inspection.staging_free_bytes,
+        ));
+    }
+    checks
+}
+
+/// Whether a majority can come back without a rescue.
+pub(super) fn no_quorum_check(params: &RescueParams, report: &SurvivorReport) -> Check {
+    if report.has_quorum {
+        let advice = "Repair or replace the members that are down, or restore the cluster in place";
+        return Check::new("no_quorum", "", Verdict::Fail, "the cluster has quorum, so no recovery is needed", advice);
+    }
+    let held = |survivor: &&Survivor| survivor.host.as_ref().is_some_and(|host| report.held.contains(host));
+    let held: Vec<&str> = report.survivors.iter().filter(held).map(|survivor| survivor.host_name.as_str()).collect();
+    match restart_advice(&report.survivors, &report.membership, &params.excluded) {
+        None if !held.is_empty() => {
+            let message = format!("an unfinished operation blocks etcd from starting on {}", held.join(" and "));
+            let advice = "Check that operation first. Rolling it back, if possible, restores the previous state";
+            Check::new("no_quorum", "", Verdict::Warn, message, advice)
+        }
+        Some(advice) => Check::new("no_quorum", "", Verdict::Fail, "quorum can be restored without a recovery", advice),
+        None => Check::new("no_quorum", "", Verdict::Pass, "the reachable members cannot form a quorum", ""),
+    }
+}
+
+/// What a member's data knows, in words.
+fn describe_data(survivor: &Survivor) -> String {
+    let Some(data) = &survivor.data else {
+        return match (survivor.read_error(), survivor.moved_data_path.as_str()) {
+            (Some(reason), _) => format!("cannot read its data: {reason}"),
+            (None, "") => "no data found".into(),
+            (None, aside) => format!("its data was moved to {aside}"),
+        };
+    };
+    let wal = match data.last {
+        Some(last) => format!("WAL ends at index {}, term {}", last.index, last.term),
+        None => "WAL is unreadable".to_owned(),
+    };
+    match data.revision {
+        Some(revision) => format!("{wal}; database is at revision {revision}"),
+        None => wal,
+    }
+}
+
+/// Whether the way is open, and what it loses.
+pub(super) fn source_check(
+    source: &RecoverySource,
+    report: &SurvivorReport,
+    inputs: &SourceInputs,
+    restores: &[MemberRestore<'_>],
+) -> Check {
+    let options = report.options(inputs.snapshot.as_ref());
+    let option = options.iter().find(|option| option.source == *source);
+    let taking_part = |host: &HostId| restores.iter().any(|restore| restore.member_host.host.id == *host);
+    let (verdict, message) = match (option, source_host(source)) {
+        (Some(option), _) if !option.refused.is_empty() => (Verdict::Fail, option.refused.clone()),
+        (None, _) => (Verdict::Fail, "no data found on the selected host".into()),
+        (Some(_), Some(host)) if !taking_part(host) => {
+            (Verdict::Fail, "the selected host cannot take part in the recovery".into())
+        }
+        (Some(_), None) if restores.is_empty() => {
+            (Verdict::Fail, "no host is available for the recovered cluster".into())
+        }
+        (Some(option), _) => (Verdict::Pass, format!("from {}: {}", option.from, option.data_loss)),
+    };
+    Check::new(
+        "way",
+        "",
+        verdict,
+        message,
+        "Choose another recovery option. The recovery page shows the data loss for each option",
+    )
+}
+
+/// What the cluster begins again from, for a title.
+pub(super) fn describe_source(source: &RecoverySource, report: &SurvivorReport, inputs: &SourceInputs) -> String {
+    let host = || {
+        source_host(source)
+            .and_then(|host| report.member_host(host))
+            .map_or_else(String::new, |member_host| member_host.host.name.clone())
+    };
+    match (source, &inputs.snapshot) {
+        (_, Some(snapshot)) => snapshot.name.clone(),
+        (RecoverySource::Survivor { .. }, _) => format!("the database and WAL of {}", host()),
+        (_, None) => format!("the database of {}", host()),
+    }
+}
+
+/// What a person should know before.
+pub(super) fn warnings(
+    record: &ClusterRecord,
+    params: &RescueParams,
+    (report, inputs): (&SurvivorReport, &SourceInputs),
+    dispositions: &[(&ClusterMemberRecord, MemberDisposition<'_>)],
+    builder: &RecoveryPlanBuilder<'_>,
+) -> Vec<String> {
+    let included: Vec<&str> = builder.members_after.iter().map(|m| m.name.as_str()).collect();
+    let mut warnings = vec![format!(
+        "{} restarts with {} of its {} members ({}). Add the others as new members afterwards.",
+        record.name,
+        included.len(),
+        record.members.len(),
+        included.join(", ")
+    )];
+    warnings.extend(report.membership.warnings());
+    let source = params.source.as_ref();
+    let option = report.options(inputs.snapshot.as_ref());
+    warnings.extend(option.into_iter().filter(|option| Some(&option.source) == source).map(|option| option.data_loss));
+    let unfenced: Vec<&str> = builder.unfenced.iter().map(|task| task.host_name.as_str()).collect();
+    if !unfenced.is_empty() {
+        warnings.push(format!(
+            "Not fenced: {}. If these hosts return together before you open the cluster to clients, roll back \
+             and no data is lost. After that, they can serve stale data until the console reaches them and \
+             stops etcd, which takes seconds once they are reachable. An alarm stays active until then.",
+            unfenced.join(", ")
+        ));
+    }
+    let claimed = dispositions.iter().filter_map(|(_, disposition)| match disposition {
+        MemberDisposition::Included(member_host, _) | MemberDisposition::Excluded(member_host, _) => {
+            member_host.host.operation.as_ref()
+        }
+        _ => None,
+    });
+    let mut claimed: Vec<String> = claimed.map(ToString::to_string).collect();
+    claimed.sort();
+    claimed.dedup();
+    warnings.extend(claimed.iter().map(|operation| {
+        format!(
+            "Operation {operation} has locked these hosts. If it is paused, starting this recovery ends it as if you \
+         chose Finish manually."
+        )
+    }));
+    warnings.extend(inputs.snapshot.as_ref().and_then(|_| restoring::auth_revert_warning(record)));
+    warnings.extend(restoring::bump_warning(params.bump));
+    warnings.push(
+        "Stop or pause clients until the cluster is open (Kubernetes: stop the API servers; Patroni: patronictl \
+     pause), and restart them afterwards."
+            .into(),
+    );
+    warnings
+}
+
+/// Information about the recovery that is not a risk.
+pub(super) fn notes(params: &RescueParams, builder: &RecoveryPlanBuilder<'_>) -> Vec<String> {
+    let mut notes = Vec::new();
+    if let DataSource::DatabaseAndWal { temp_etcd, .. } = &builder.source {
+        notes.push(match &temp_etcd.release {
+            Some(release) => format!(
+                "A temporary etcd {} opens a copy of the data. That release is transferred to the host but not \
+                 installed.",
+                release.version
+            ),
+            None => {
+                "No etcd release is available to the console, so the installed etcd opens a copy of the data.".into()
+            }
+        });
+    }
+    notes.extend(restoring::bump_note(params.bump));
+    notes
+}

@@ -1,0 +1,362 @@
+//! What is left of a cluster, member by member: whether its etcd runs, what its data knows, and with which etcd a copy of it can be
+//! opened. Invariant: looks only, and asks nothing that needs quorum to be answered.
+
+use super::voters;
+use crate::{
+    context::Planner,
+    effect::ClusterTarget,
+    error::PlanError,
+    kinds::restore_in_place::inspect::{MemberHost, inspect_hosts_except},
+    membership::{self, host_of},
+    quorum_probe::DECLARED_OFF_TIMEOUT,
+    restoring,
+    steps::{binaries::Release, hold},
+    survivor::{self, DataDirState},
+};
+use futures::future::join_all;
+use quorate_domain::{
+    ClusterId, HostId, SnapshotId, Timestamp,
+    cluster::{ClusterMemberRecord, ClusterRecord},
+    json_u64::JsonU64,
+    snapshots::{
+        MembershipDifference, RecoveryOption, RecoverySource, Snapshot, Survivor, SurvivorState, SurvivorSummary,
+        rank_survivors, recovery_options, restart_advice,
+    },
+    version::{Arch, Version},
+};
+use quorate_remote::{Command, releases, strip_host_prefix};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+use tokio::time::timeout;
+
+const DEADLINE: Duration = Duration::from_secs(15);
+
+/// What is left.
+pub(super) struct SurvivorReport {
+    /// Of which cluster.
+    pub cluster: ClusterId,
+    /// Members with hosts that the console knows.
+    pub member_hosts: Vec<MemberHost>,
+    /// All members, the one that knows most first.
+    pub survivors: Vec<Survivor>,
+    /// Architectures of the hosts that are reached.
+    pub archs: BTreeMap<HostId, Arch>,
+    /// Hosts on which an operation that has not ended keeps etcd from starting, whether it runs there or not.
+    pub held: BTreeSet<HostId>,
+    /// A majority answers after all.
+    pub has_quorum: bool,
+    /// How etcd's member list differs from the inventory.
+    pub membership: MembershipDifference,
+    /// Good snapshots, in the order in which they are offered.
+    pub snapshots: Vec<Snapshot>,
+    /// Revisions that the console saw, oldest first.
+    pub marks: Vec<(Timestamp, JsonU64)>,
+    /// When this was seen.
+    pub now: Timestamp,
+}
+
+impl SurvivorReport {
+    /// All ways out, and which of them are not open. `named`: a snapshot that somebody chose, whose ever it is.
+    pub fn options(&self, extra_snapshot: Option<&Snapshot>) -> Vec<RecoveryOption> {
+        let is_new = |extra_snapshot: &&Snapshot| self.snapshots.iter().all(|known| known.id != extra_snapshot.id);
+        let snapshots: Vec<Snapshot> =
+            extra_snapshot.filter(is_new).into_iter().chain(&self.snapshots).cloned().collect();
+        let mut options = recovery_options(&self.cluster, &self.survivors, &snapshots, &self.marks, self.now);
+        for option in options.iter_mut().filter(|option| option.refused.is_empty()) {
+            let RecoverySource::Snapshot { snapshot: id } = &option.source else { continue };
+            let snapshot = snapshots.iter().find(|snapshot| snapshot.id == *id);
+            let mut versions =
+                self.member_hosts.iter().filter_map(|member_host| member_host.inspection.as_ref().ok()?.etcd_version);
+            option.refused = snapshot
+                .and_then(|snapshot| versions.find_map(|etcd| restoring::too_new_message(snapshot, etcd)))
+                .unwrap_or_default();
+        }
+        options.sort_by_key(|option| !option.refused.is_empty());
+        options
+    }
+}
+
+/// What a person is shown before a plan is made; `also`: a snapshot that is a way, whose ever it is.
+///
+/// # Errors
+/// No such cluster or snapshot, or the store failed.
+pub async fn survivors(
+    planner: &Planner,
+    id: &ClusterId,
+    extra_snapshot: Option<&SnapshotId>,
+) -> Result<SurvivorSummary, PlanError> {
+    let record = membership::load_record(planner, id).await?;
+    let extra_snapshot = match extra_snapshot {
+        Some(extra_snapshot) => Some(restoring::load_snapshot(planner, extra_snapshot).await?),
+        None => None,
+    };
+    let report = inspect_survivors(planner, &record, "", &[]).await?;
+    let options = report.options(extra_snapshot.as_ref());
+    let quorum_advice = match report.has_quorum {
+        true => Some("The cluster has quorum, so no recovery is needed".to_owned()),
+        false => restart_advice(&report.survivors, &report.membership, &[]),
+    };
+    Ok(SurvivorSummary {
+        cluster: record.id,
+        members: report.survivors,
+        restart_advice: quorum_advice,
+        membership: report.membership,
+        options,
+    })
+}
+
+/// Looks at the cluster and at all hosts. `off`: hosts that the user declared off.
+///
+/// # Errors
+/// The store failed.
+pub(super) async fn inspect_survivors(
+    planner: &Planner,
+    record: &ClusterRecord,
+    token: &str,
+    off: &[HostId],
+) -> Result<SurvivorReport, PlanError> {
+    let target = ClusterTarget::from(record);
+    let late_hosts = hosts_registered_later(planner, record).await?;
+    let recorded = record.members.iter().filter_map(|member| Some((&member.name, member.host.as_ref()?)));
+    let hosts: Vec<_> =
+        recorded.chain(late_hosts.iter().map(|member_host| (&member_host.member.name, &member_host.host.id))).collect();
+    let off_names: Vec<String> =
+        hosts.iter().filter(|(_, host)| off.contains(host)).map(|(name, _)| (*name).clone()).collect();
+    let contacts = join_all(hosts.iter().map(async |(name, host)| {
+        let error = contact(planner, host, name, off.contains(host)).await.err()?;
+        Some(((*host).clone(), error))
+    }));
+    let (probe, contacts) = tokio::join!(planner.probe_quorum(&target, &off_names), contacts);
+    let unreachable: BTreeMap<HostId, String> = contacts.into_iter().flatten().collect();
+    let (mut member_hosts, _) = inspect_hosts_except(planner, record, token, &unreachable).await?;
+    member_hosts.extend(late_hosts);
+    let results = join_all(record.members.iter().map(|member| {
+        let member_host = member_hosts.iter().find(|member_host| member_host.member.name == member.name);
+        inspect_survivor(planner, member, member_host, &unreachable)
+    }));
+    let (mut survivors, mut archs, mut held) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
+    for (survivor, status) in results.await {
+        if let (Some(host), Some(status)) = (&survivor.host, status) {
+            archs.extend(status.arch.map(|arch| (host.clone(), arch)));
+            held.extend(status.held.then(|| host.clone()));
+        }
+        survivors.push(survivor);
+    }
+    rank_survivors(&mut survivors);
+    let membership = voters::difference(planner, record, probe.members, &survivors, &member_hosts).await;
+    Ok(SurvivorReport {
+        cluster: record.id.clone(),
+        member_hosts,
+        survivors,
+        archs,
+        held,
+        has_quorum: probe.majority.is_some(),
+        membership,
+        snapshots: planner.inventory.usable_snapshots(&record.id).await?,
+        marks: planner.inventory.revision_marks(&record.id).await?,
+        now: planner.inventory.now(),
+    })
+}
+
+/// Runs one command, so that a dead host costs one timeout. A pooled connection can outlive its host.
+async fn contact(planner: &Planner, host: &HostId, name: &str, declared_off: bool) -> Result<(), String> {
+    let run = async {
+        let connection = planner.connect(host, name).await.map_err(|error| error.to_string())?;
+        connection.run(Command::new(["true"]).deadline(DEADLINE)).await.map(drop).map_err(|error| error.to_string())
+    };
+    if !declared_off {
+        return run.await;
+    }
+    timeout(DECLARED_OFF_TIMEOUT, run).await.unwrap_or_else(|_| Err("the host does not respond over SSH".into()))
+}
+
+/// Members whose hosts nobody had registered when their cluster was adopted, and somebody has since: by their addresses.
+async fn hosts_registered_later(planner: &Planner, record: &ClusterRecord) -> Result<Vec<MemberHost>, PlanError> {
+    if record.members.iter().all(|member| member.host.is_some()) {
+        return Ok(Vec::new());
+    }
+    let hosts = planner.inventory.all_hosts().await?;
+    let member_host = |member: &ClusterMemberRecord| {
+        let host = host_of(&hosts, &[member.peer_url.clone(), member.client_url.clone()])?.clone();
+        let inspection = Err("the etcd startup method was not detected when the cluster was adopted".to_owned());
+        Some(MemberHost { member: member.clone(), host, inspection })
+    };
+    Ok(record.members.iter().filter(|member| member.host.is_none()).filter_map(member_host).collect())
+}
+
+/// $1 unit, $2 the hold.
+const UNIT_STATUS_SCRIPT: &str = r#"systemctl show --property=ActiveState --property=SubState --property=Result --property=LoadState "$1"
+echo "machine=$(uname -m)"
+[ ! -e "$2" ] || echo held=yes
+"#;
+
+async fn inspect_survivor(
+    planner: &Planner,
+    member: &ClusterMemberRecord,
+    member_host: Option<&MemberHost>,
+    unreachable: &BTreeMap<HostId, String>,
+) -> (Survivor, Option<UnitStatus>) {
+    let mut survivor = Survivor {
+        member: member.name.clone(),
+        host: None,
+        host_name: member.name.clone(),
+        state: SurvivorState::Unknown,
+        data: None,
+        problem: "host not registered".into(),
+        moved_data_path: String::new(),
+        unmounted: String::new(),
+        unfenced: true,
+    };
+    let Some(member_host) = member_host else { return (survivor, None) };
+    (survivor.host, survivor.host_name) = (Some(member_host.host.id.clone()), member_host.host.name.clone());
+    survivor.state = SurvivorState::Unreachable;
+    let result = match unreachable.get(&member_host.host.id) {
+        Some(cause) => Err(cause.clone()),
+        None => read_status_and_data(planner, member, member_host).await,
+    };
+    match result {
+        Err(reason) => {
+            survivor.problem = strip_host_prefix(&member_host.host.name, reason);
+            (survivor, None)
+        }
+        Ok((status, data)) => {
+            survivor.state = status.presence;
+            survivor.unfenced = member.layout.check_controllable().is_err();
+            survivor.problem.clear();
+            match data {
+                Ok(DataDirState::Present(member_data)) => survivor.data = Some(member_data),
+                // Also of an operation that has ended: an undo or a fence may have left there what nobody else has.
+                Ok(DataDirState::Empty { aside }) => survivor.moved_data_path = aside.unwrap_or_default(),
+                Ok(DataDirState::Unmounted { mount_point: at }) => {
+                    survivor.problem = format!("{at} is not mounted");
+                    survivor.unmounted = at;
+                }
+                Err(reason) => survivor.problem = reason,
+            }
+            (survivor, Some(status))
+        }
+    }
+}
+
+/// How its host is.
+struct UnitStatus {
+    presence: SurvivorState,
+    arch: Option<Arch>,
+    /// An operation that has not ended keeps its etcd from starting.
+    held: bool,
+}
+
+/// How its host is, and what its data knows or why that could not be read.
+async fn read_status_and_data(
+    planner: &Planner,
+    member: &ClusterMemberRecord,
+    member_host: &MemberHost,
+) -> Result<(UnitStatus, Result<DataDirState, String>), String> {
+    let host =
+        planner.connect(&member_host.host.id, &member_host.host.name).await.map_err(|error| error.to_string())?;
+    let hold = hold::hold_path(&member.layout.unit);
+    let command = Command::script(UNIT_STATUS_SCRIPT, &[&member.layout.unit, &hold]).root().deadline(DEADLINE);
+    let status = parse(&host.run(command).await.map_err(|error| error.to_string())?.text());
+    if member.data_dir.is_empty() {
+        return Ok((status, Err("data directory unknown".into())));
+    }
+    let wal = member_host.inspection.as_ref().ok().and_then(|inspection| inspection.wal_dir.as_deref());
+    Ok((status, survivor::inspect_data_dir(&host, &member.data_dir, wal).await))
+}
+
+/// Reads `name=value` lines.
+fn parse(text: &str) -> UnitStatus {
+    let fields: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once('=')).collect();
+    let field = |name: &str| fields.get(name).copied().unwrap_or_default();
+    let held = field("held") == "yes";
+    let presence = match (field("ActiveState"), field("SubState"), field("Result")) {
+        _ if field("LoadState") == "not-found" => SurvivorState::Absent,
+        ("active" | "reloading", ..) | ("activating", "start", _) => SurvivorState::Running,
+        // Without quorum it never says that it is ready; where systemd does not wait for that for ever, it starts it anew.
+        (_, _, "timeout") => SurvivorState::Running,
+        // Whoever starts it: it stays down until that is lifted.
+        ("inactive" | "failed", ..) if held => SurvivorState::Held,
+        ("inactive", ..) => SurvivorState::Stopped,
+        _ => SurvivorState::Failed,
+    };
+    UnitStatus { presence, arch: Arch::from_uname(field("machine")), held }
+}
+
+/// The newest patch of the line of `version` that the console can bring from `base`; none if only what is installed is at hand.
+pub(super) async fn newest_patch(base: &str, version: Version, arch: Arch) -> Option<Release> {
+    let base = base.trim_end_matches('/').to_owned();
+    let newer = version.patch_releases().into_iter().filter(|other| *other > version);
+    let version = releases::newest_available(&base, &newer.chain([version]).collect::<Vec<_>>(), arch).await?;
+    let (sha256, _) = releases::fetch_digest(&base, version, arch).await.ok()?;
+    Some(Release { version, arch, sha256, base_url: base })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        net::TcpListener,
+    };
+
+    /// A source that tells the digests of these versions, and has nothing else.
+    async fn mirror(available: &'static [Version]) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let base = format!("http://{}/", listener.local_addr().expect("an address"));
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut request = [0; 2048];
+                let read = stream.read(&mut request).await.unwrap_or(0);
+                let request_text = String::from_utf8_lossy(&request[..read]).into_owned();
+                let requested =
+                    available.iter().find(|version| request_text.contains(&format!("/v{version}/SHA256SUMS")));
+                let sums = requested
+                    .map(|version| format!("{}  {}.tar.gz\n", "ab".repeat(32), version.archive_stem(Arch::Amd64)));
+                let state = if sums.is_some() { "200 OK" } else { "404 Not Found" };
+                let body = sums.unwrap_or_default();
+                let head = format!("HTTP/1.1 {state}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", body.len());
+                let _ = stream.write_all(format!("{head}{body}").as_bytes()).await;
+                let _ = stream.shutdown().await;
+            }
+        });
+        base
+    }
+
+    #[tokio::test]
+    async fn picks_the_newest_available_patch_of_the_same_minor_version() {
+        const AVAILABLE: [Version; 3] = [Version::new(3, 5, 16), Version::new(3, 5, 30), Version::new(3, 6, 14)];
+        let base = mirror(&AVAILABLE).await;
+        let newest = async |version: Version| {
+            newest_patch(&base, version, Arch::Amd64).await.map(|release| (release.version, release.sha256))
+        };
+        assert_eq!(newest(AVAILABLE[0]).await, Some((AVAILABLE[1], "ab".repeat(32))));
+        assert_eq!(newest(Version::new(3, 5, 33)).await, None, "nothing older opens it");
+        assert_eq!(newest(Version::new(3, 4, 23)).await, None, "and nothing of another line");
+    }
+
+    #[test]
+    fn maps_systemd_states_to_presence() {
+        let output = |active: &str, sub: &str, result: &str| {
+            format!("ActiveState={active}\nSubState={sub}\nResult={result}\nmachine=x86_64\n")
+        };
+        let presence = |active: &str, sub: &str, result: &str| parse(&output(active, sub, result)).presence;
+        assert_eq!(presence("active", "running", "success"), SurvivorState::Running);
+        assert_eq!(presence("activating", "start", "success"), SurvivorState::Running);
+        assert_eq!(presence("activating", "auto-restart", "timeout"), SurvivorState::Running);
+        assert_eq!(presence("activating", "auto-restart", "exit-code"), SurvivorState::Failed);
+        assert_eq!(presence("failed", "failed", "core-dump"), SurvivorState::Failed);
+        assert_eq!(presence("inactive", "dead", "success"), SurvivorState::Stopped);
+        assert_eq!(parse("ActiveState=inactive\nLoadState=not-found\n").presence, SurvivorState::Absent);
+        let held = |active: &str| parse(&format!("{}held=yes\n", output(active, "dead", "success")));
+        assert_eq!((held("inactive").presence, held("inactive").arch), (SurvivorState::Held, Some(Arch::Amd64)));
+        assert_eq!(
+            (held("active").presence, held("active").held),
+            (SurvivorState::Running, true),
+            "it was not stopped yet"
+        );
+        let check = std::process::Command::new("sh").args(["-n", "-c", UNIT_STATUS_SCRIPT]).status().expect("sh runs");
+        assert!(check.success());
+    }
+}

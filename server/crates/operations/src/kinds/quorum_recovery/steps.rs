@@ -1,0 +1,294 @@
+//! The steps of a rescue, in an order that always leaves a way back to the old data until clients are let in. Invariant: pure; nothing is
+//! held or stopped while a majority answers, however long ago the plan was made; nobody is given up or fenced before a person opened the
+//! new cluster, nor while those who are given up have a quorum of their own; data is copied before any of it is opened or moved.
+
+use crate::{
+    effect::{
+        Action, ClusterTarget, ClusterUpdate, Condition, Effect, HostCleanup, LaneLocation, MemberTarget, SnapshotRef,
+        SnapshotWork,
+    },
+    kinds::restore_in_place::{MemberRestore, RestorePlanBuilder, ports},
+    membership,
+    plan::{Lane, Step},
+    steps::{
+        ReversibleActions,
+        hold::{self, PriorUnitState},
+        rescue::{self, DATABASE, RecoveryEtcd, RequiredData, cold_copy, copy_path},
+        restore::{self, RestoreSpec, processing_seconds, transfer_seconds},
+        retire::Retirement,
+        service,
+    },
+};
+use quorate_domain::{
+    HostId, cluster::ClusterMemberRecord, host::HostSummary, plan::Confirmation, snapshots::SurvivingData,
+};
+
+/// Where the new cluster's data comes from.
+pub(super) enum DataSource<'a> {
+    /// A throw-away etcd opens a copy of this host's data.
+    DatabaseAndWal { host: HostId, temp_etcd: RecoveryEtcd<'a> },
+    /// The database of this host, as it is.
+    Database { host: HostId },
+    /// A snapshot of the vault, and whether etcd's own digest is at its end.
+    Vault { snapshot: SnapshotRef, has_checksum: bool },
+}
+
+impl DataSource<'_> {
+    /// What the new cluster needs of the copy of a host's data.
+    fn required_data(&self, host: &HostId) -> RequiredData {
+        match self {
+            Self::DatabaseAndWal { host: from, .. } if from == host => RequiredData::All,
+            Self::Database { host: from } if from == host => RequiredData::Database,
+            _ => RequiredData::Nothing,
+        }
+    }
+}
+
+/// A member whose host is reached and that cannot take part.
+pub(super) struct ExcludedMember<'a> {
+    pub member: &'a ClusterMemberRecord,
+    pub host: &'a HostSummary,
+    /// How its unit was found.
+    pub prior_state: PriorUnitState,
+    /// There is data.
+    pub has_data: bool,
+    pub wal_dir: Option<&'a str>,
+    pub bytes: u64,
+}
+
+/// All that a rescue needs.
+pub(super) struct RecoveryPlanBuilder<'a> {
+    /// The members that go on, as a restore sees them.
+    pub restore: RestorePlanBuilder<'a>,
+    /// What their data has, in their order.
+    pub member_data: Vec<Option<&'a SurvivingData>>,
+    pub source: DataSource<'a>,
+    pub excluded: Vec<ExcludedMember<'a>>,
+    /// What is to be done on hosts that are not reached.
+    pub unfenced: Vec<HostCleanup>,
+    /// The members that are expected before, and from then on.
+    pub members_before: &'a [ClusterMemberRecord],
+    pub members_after: Vec<ClusterMemberRecord>,
+}
+
+impl RecoveryPlanBuilder<'_> {
+    /// All steps, and the index of the first that cannot be taken back.
+    ///
+    /// # Errors
+    /// In words; a fault of this code.
+    pub fn build(&self) -> Result<(Vec<Step>, u32), String> {
+        let mut steps = Vec::new();
+        if let DataSource::Vault { snapshot, .. } = &self.source {
+            steps.push(self.restore.fetch_step(snapshot));
+        }
+        let [mut hold, mut stop] =
+            <[Step; 2]>::try_from(self.restore.stop_steps()).map_err(|_| "internal error: expected two steps")?;
+        hold.lanes.extend(
+            self.excluded.iter().map(|member| member.lane(hold::reversible_hold(member.unit(), member.prior_state))),
+        );
+        stop.lanes.extend(
+            self.excluded
+                .iter()
+                .map(|member| member.lane(ReversibleActions { actions: member.stop(), undo: Vec::new() })),
+        );
+        for lane in hold.lanes.iter_mut().chain(&mut stop.lanes) {
+            lane.actions.insert(0, self.still_no_quorum_guard());
+        }
+        steps.extend([hold, stop]);
+        steps.extend(self.copy_step());
+        steps.extend(self.snapshot_step()?);
+        steps.push(self.prepare_step());
+        steps.extend(self.restore.swap_data_steps());
+        let (mut open, excluded) = (self.restore.open_steps(), self.excluded_target());
+        if !excluded.members.is_empty() {
+            // Whoever lets clients in gives the others up: that is asked before, and seen to be right while all can still be taken back.
+            let confirmation = open.first_mut().and_then(|first| first.confirmation.take());
+            steps.push(self.verify_excluded_step(&excluded, confirmation));
+            open.insert(0, self.fence_step(&excluded));
+        }
+        let point_of_no_return = u32::try_from(steps.len()).unwrap_or(u32::MAX);
+        steps.extend(open);
+        steps.push(self.finish_step());
+        steps.push(membership::verify_step(&self.restore.target, &[], &[], self.restore.token));
+        Ok((steps, point_of_no_return))
+    }
+
+    /// Goes on only while there is no quorum: a step may begin days after the plan was made, or again after it failed, and members that
+    /// came back meanwhile lose nothing.
+    fn still_no_quorum_guard(&self) -> Action {
+        let members = self.members_before.iter().map(MemberTarget::from).collect();
+        let cluster = ClusterTarget { members, ..self.restore.target.clone() };
+        let otherwise = "the cluster has regained quorum, so no recovery is needed and no data is lost. Roll back this \
+         operation, then repair or replace the members that are still down";
+        self.no_quorum_guard(&cluster, otherwise)
+    }
+
+    /// Continues only while `cluster` has no quorum.
+    fn no_quorum_guard(&self, cluster: &ClusterTarget, otherwise: &str) -> Action {
+        let off = self.unfenced.iter().map(|task| task.member.clone()).collect();
+        let condition = Condition::NoQuorum { cluster: cluster.clone(), off };
+        Effect::Guard { condition, otherwise: otherwise.into() }.into()
+    }
+
+    /// The members that do not go on, as they were reached before. The others answer for the new cluster by now.
+    fn excluded_target(&self) -> ClusterTarget {
+        let is_included =
+            |member: &ClusterMemberRecord| self.members_after.iter().any(|included| included.name == member.name);
+        let excluded = self.members_before.iter().filter(|member| !is_included(member));
+        ClusterTarget { members: excluded.map(MemberTarget::from).collect(), ..self.restore.target.clone() }
+    }
+
+    /// Once a person lets clients in. While the rescue was prepared, or waited, the others may have come back: what they have by then is
+    /// the newest, and undo brings this member back to them.
+    fn verify_excluded_step(&self, excluded: &ClusterTarget, confirmation: Option<Confirmation>) -> Step {
+        let otherwise = "the excluded members are back and have quorum with all committed data. Roll back this operation to \
+         avoid data loss";
+        let work = ReversibleActions { actions: vec![self.no_quorum_guard(excluded, otherwise)], undo: Vec::new() };
+        let title = "Verify that the excluded members have no quorum";
+        Step { confirmation, ..Step::new("alone", title, vec![Lane::new(self.restore.target.location(), work)]) }
+    }
+
+    /// From here on the console knows only those that go on, and fences the others as soon as it reaches them. It asks again, because it
+    /// may begin long after the step before ended: the console died in between, or somebody cancelled and came back to it.
+    fn fence_step(&self, excluded: &ClusterTarget) -> Step {
+        let otherwise = "the excluded members are back and have quorum with all committed data. Choose Finish manually, then \
+         replace the recovered members";
+        let record = ClusterUpdate::members(self.members_after.clone());
+        let tasks = self.unfenced.iter().cloned().map(Effect::CreateHostTask);
+        let actions =
+            [self.no_quorum_guard(excluded, otherwise), record].into_iter().chain(tasks.map(Action::from)).collect();
+        let title = "Remove the excluded members from the inventory and schedule their fencing";
+        Step::new(
+            "fence",
+            title,
+            vec![Lane::new(self.restore.target.location(), ReversibleActions { actions, undo: Vec::new() })],
+        )
+    }
+
+    /// A cold copy of what is reached. Whoever is not begun with may have a disk that cannot be read.
+    fn copy_step(&self) -> Option<Step> {
+        let token = self.restore.token;
+        let included = self.restore.members.iter().zip(&self.member_data).filter_map(|(restore, data)| {
+            let (seconds, required) =
+                (processing_seconds((*data)?.bytes.0), self.source.required_data(&restore.member_host.host.id));
+            Some(restore.lane(cold_copy(restore.spec.data_dir, restore.spec.wal_dir, token, seconds, required)))
+        });
+        let excluded = self.excluded.iter().filter(|excluded| excluded.has_data);
+        let excluded = excluded.map(|excluded| {
+            let seconds = processing_seconds(excluded.bytes);
+            excluded.lane(cold_copy(&excluded.member.data_dir, excluded.wal_dir, token, seconds, RequiredData::Nothing))
+        });
+        let lanes: Vec<Lane> = included.chain(excluded).collect();
+        let title = "Make a backup copy of the existing data";
+        (!lanes.is_empty()).then(|| Step::new("copy", title, lanes))
+    }
+
+    fn snapshot_step(&self) -> Result<Option<Step>, String> {
+        let DataSource::DatabaseAndWal { host, temp_etcd } = &self.source else { return Ok(None) };
+        let restore = self.member_restore(host)?;
+        let lane = Lane {
+            unless: Some(Condition::exists(&temp_etcd.snapshot_path())),
+            ..restore.lane(temp_etcd.save_snapshot()?)
+        };
+        let title =
+            format!("Take a snapshot from a copy of {}'s data with a temporary etcd", restore.member_host.member.name);
+        Ok(Some(Step::new("take", title, vec![lane])))
+    }
+
+    fn member_restore(&self, host: &HostId) -> Result<&MemberRestore<'_>, String> {
+        self.restore
+            .members
+            .iter()
+            .find(|restore| restore.member_host.host.id == *host)
+            .ok_or_else(|| "member not found".into())
+    }
+
+    /// Path of the database on the host that has it, and how many bytes it has at most.
+    fn source_database(&self) -> Option<(&HostId, String, u64)> {
+        let (host, path) = match &self.source {
+            DataSource::Vault { .. } => return None,
+            DataSource::DatabaseAndWal { host, temp_etcd } => (host, temp_etcd.snapshot_path()),
+            DataSource::Database { host } => {
+                let spec = &self.member_restore(host).ok()?.spec;
+                (host, format!("{}/{DATABASE}", copy_path(spec.data_dir, spec.token)))
+            }
+        };
+        let index = self.restore.members.iter().position(|restore| restore.member_host.host.id == *host)?;
+        let bytes = self.member_data.get(index).copied().flatten().map_or(0, |data| data.bytes.0);
+        Some((host, path, bytes))
+    }
+
+    fn prepare_step(&self) -> Step {
+        if let DataSource::Vault { snapshot, has_checksum } = &self.source {
+            return self.restore.prepare_step(snapshot, *has_checksum);
+        }
+        let title = "Copy the recovery source to each host and restore it next to the existing data";
+        self.restore.step_per_member("prepare", title, |restore| {
+            let Some((host, path, bytes)) = self.source_database() else {
+                return restore.lane(ReversibleActions::default());
+            };
+            let transfer = self.transfer_action(restore, host, &path, bytes);
+            // Its digest is not known before it is made; it never leaves these hosts but through the console's hands.
+            let work = restore.spec.prepare_from(vec![transfer], processing_seconds(bytes), false);
+            Lane { unless: Some(restore.spec.is_prepared()), ..restore.lane(work) }
+        })
+    }
+
+    fn transfer_action(&self, restore: &MemberRestore<'_>, host: &HostId, path: &str, bytes: u64) -> Action {
+        let spec: &RestoreSpec<'_> = &restore.spec;
+        let database = spec.database_path();
+        if restore.member_host.host.id == *host {
+            return rescue::copy_for_restore(path, &database, processing_seconds(bytes));
+        }
+        let name = self.member_restore(host).map_or("", |from| from.member_host.host.name.as_str());
+        Effect::Snapshot(SnapshotWork::CopyFromHost {
+            from: host.clone(),
+            from_name: name.to_owned(),
+            source: path.to_owned(),
+            path: database,
+            deadline_seconds: transfer_seconds(bytes),
+        })
+        .into()
+    }
+
+    /// What the console keeps of it; what is left over goes, and members that are left out stay down.
+    fn finish_step(&self) -> Step {
+        let snapshot = match &self.source {
+            DataSource::Vault { snapshot, .. } => Some(snapshot),
+            _ => None,
+        };
+        let mut step = self.restore.finish_step(snapshot);
+        if let DataSource::DatabaseAndWal { host, temp_etcd } = &self.source {
+            let location = self.member_restore(host).map(|restore| LaneLocation::for_host(&restore.member_host.host));
+            let lane =
+                step.lanes.iter_mut().find(|lane| location.as_ref().is_ok_and(|location| lane.location == *location));
+            if let Some(lane) = lane {
+                lane.actions.extend(temp_etcd.clean_up());
+            }
+        }
+        step.lanes.extend(self.excluded.iter().map(|member| member.lane(member.retire(self.restore.token))));
+        step
+    }
+}
+
+impl ExcludedMember<'_> {
+    fn unit(&self) -> &str {
+        &self.member.layout.unit
+    }
+
+    fn lane(&self, work: ReversibleActions) -> Lane {
+        Lane { diagnose: vec![service::journal(self.unit())], ..Lane::new(LaneLocation::for_host(self.host), work) }
+    }
+
+    /// Stopped for sure: old data that is still served beside the new is what a rescue must never leave.
+    fn stop(&self) -> Vec<Action> {
+        restore::stop(self.unit(), &self.member.data_dir, ports(self.member), restore::STOP_WITHOUT_QUORUM_SECONDS)
+    }
+
+    /// Its data is set aside and its unit disabled, so that the hold is not needed any more.
+    fn retire(&self, token: &str) -> ReversibleActions {
+        let retirement =
+            Retirement { unit: self.unit(), data_dir: &self.member.data_dir, wal_dir: self.wal_dir, token }.actions();
+        retirement.then(ReversibleActions { actions: hold::lift(self.unit()), undo: Vec::new() })
+    }
+}

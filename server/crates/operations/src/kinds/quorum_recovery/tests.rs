@@ -1,0 +1,466 @@
+//! Which steps a rescue has for what is left, and what forbids it.
+
+use super::*;
+use crate::{
+    effect::{Action, Condition, Effect, LaneLocation},
+    kinds::{install_cluster::tests::host, restore_in_place::tests::inspection},
+    membership::sample,
+    plan::{Lane, Step},
+};
+use quorate_domain::{
+    Timestamp,
+    json_u64::JsonU64,
+    plan::{Check, Verdict},
+    snapshots::{LogPosition, RevisionBump, WalState},
+    version::{Arch, Version},
+};
+
+fn member_data(term: u64, index: u64) -> SurvivingData {
+    SurvivingData {
+        last: Some(LogPosition { term: JsonU64(term), index: JsonU64(index) }),
+        commit: Some(JsonU64(index)),
+        log_end: WalState::Intact,
+        log_problem: String::new(),
+        consistent_index: Some(JsonU64(index - 5)),
+        revision: Some(JsonU64(1200)),
+        etcd_cluster: "7".into(),
+        db_problem: String::new(),
+        alarms: Vec::new(),
+        db_bytes: JsonU64(20 << 20),
+        bytes: JsonU64(90 << 20),
+    }
+}
+
+/// `lab1` … `labN` of which the first `up` are left, each with a longer log than the one before.
+fn survivor_report(size: u8, up: u8) -> (ClusterRecord, SurvivorReport) {
+    let record = sample::context(size, &[]).record;
+    let is_reachable = |n: u8| n <= up;
+    let member_host = |(n, m): (u8, &ClusterMemberRecord)| {
+        let inspection = if is_reachable(n) { Ok(inspection(n)) } else { Err("no route to the host".into()) };
+        MemberHost { member: m.clone(), host: host(n), inspection }
+    };
+    let survivor = |(n, m): (u8, &ClusterMemberRecord)| Survivor {
+        member: m.name.clone(),
+        host: Some(host(n).id),
+        host_name: host(n).name,
+        state: if is_reachable(n) { SurvivorState::Running } else { SurvivorState::Unreachable },
+        data: is_reachable(n).then(|| member_data(4, 100 + u64::from(n))),
+        problem: if is_reachable(n) { String::new() } else { "no route to the host".into() },
+        moved_data_path: String::new(),
+        unmounted: String::new(),
+        unfenced: !is_reachable(n),
+    };
+    let member_hosts = (1..=size).zip(&record.members).map(member_host).collect();
+    let mut survivors: Vec<Survivor> = (1..=size).zip(&record.members).map(survivor).collect();
+    quorate_domain::snapshots::rank_survivors(&mut survivors);
+    let archs = (1..=up).map(|n| (host(n).id, Arch::Amd64)).collect();
+    let snapshots = vec![Snapshot { cluster: Some(record.id.clone()), ..restoring::tests::sample() }];
+    let (held, marks, now) = (Default::default(), Vec::new(), Timestamp(0));
+    let cluster = record.id.clone();
+    let report = SurvivorReport {
+        cluster,
+        member_hosts,
+        survivors,
+        archs,
+        held,
+        has_quorum: false,
+        membership: Default::default(),
+        snapshots,
+        marks,
+        now,
+    };
+    (record, report)
+}
+
+#[derive(Default)]
+struct Request {
+    source: Option<RecoverySource>,
+    unfenced: Vec<HostId>,
+    left_out: Vec<HostId>,
+}
+
+fn plan_for(record: &ClusterRecord, report: &SurvivorReport, request: Request) -> Plan {
+    let source = request.source.map_or_else(|| best_source(report), Ok).expect("a way");
+    let release = matches!(source, RecoverySource::Survivor { .. }).then(|| Release {
+        version: Version::new(3, 5, 33),
+        arch: Arch::Amd64,
+        sha256: "ab".into(),
+        base_url: "http://m".into(),
+    });
+    let snapshot = matches!(source, RecoverySource::Snapshot { .. }).then(restoring::tests::sample);
+    let params = RescueParams {
+        cluster: record.id.clone(),
+        source: Some(source.clone()),
+        unfenced: request.unfenced,
+        excluded: request.left_out,
+        bump: RevisionBump::Revisions { number: JsonU64(1_000_000) },
+        token: "20261125-ab12cd34".into(),
+    };
+    build_plan(record, &params, &source, report, &SourceInputs { snapshot, release }).expect("a plan")
+}
+
+fn host_ids(from: u8, to: u8) -> Vec<HostId> {
+    (from..=to).map(|n| host(n).id).collect()
+}
+
+/// One of three is left.
+pub(crate) fn sample_plan() -> Plan {
+    let (record, report) = survivor_report(3, 1);
+    plan_for(&record, &report, Request { unfenced: host_ids(2, 3), ..Request::default() })
+}
+
+fn keys(plan: &Plan) -> Vec<&str> {
+    plan.steps.iter().map(|step| step.key.as_str()).collect()
+}
+
+fn step<'p>(plan: &'p Plan, key: &str) -> &'p Step {
+    plan.steps.iter().find(|step| step.key == key).expect(key)
+}
+
+fn to_json(value: &impl serde::Serialize) -> String {
+    serde_json::to_string(value).expect("json")
+}
+
+#[test]
+fn rescue_copies_data_first_and_opens_only_after_confirmation() {
+    let plan = sample_plan();
+    let expected = [
+        "hold",
+        "stop",
+        "copy",
+        "take",
+        "prepare",
+        "set_aside",
+        "place",
+        "close",
+        "start",
+        "agree",
+        "test_write",
+        "alone",
+        "fence",
+        "open_lab1",
+        "note",
+        "verify",
+    ];
+    assert_eq!(keys(&plan), expected);
+    assert!(plan.can_start(), "{:?}", plan.checks);
+    assert_eq!((plan.confirm.as_deref(), plan.hosts.as_slice()), (Some("demo"), [host(1).id].as_slice()));
+    assert_eq!(plan.point_of_no_return, Some(12));
+    assert!(step(&plan, "alone").confirmation.is_some() && step(&plan, "open_lab1").confirmation.is_none());
+    let prepare = to_json(&step(&plan, "prepare").lanes);
+    assert!(prepare.contains("--initial-cluster\",\"lab1=http://10.77.0.11:2380\""), "{prepare}");
+    assert!(prepare.contains(".rescue-20261125-ab12cd34/saved.db"), "{prepare}");
+}
+
+/// Where a new cluster is forced, in all of a plan: path and content.
+fn force_new_cluster_files(plan: &Plan) -> Vec<(String, String)> {
+    let undo = plan.steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.undo);
+    let actions = plan.steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.actions);
+    let mut files = Vec::new();
+    for action in actions.chain(undo) {
+        if !to_json(action).contains("force-new-cluster") && !to_json(action).contains("force_new_cluster") {
+            continue;
+        }
+        let Action { effect: Effect::PutFile { path, content, .. }, .. } = action else {
+            panic!("never by a command: {action:?}")
+        };
+        files.push((path.clone(), content.clone()));
+    }
+    files
+}
+
+#[test]
+fn force_new_cluster_never_touches_live_data_or_member_config() {
+    for (size, up) in [(3, 1), (5, 2)] {
+        let (record, report) = survivor_report(size, up);
+        let scratch_dir = "/var/lib/etcd/.rescue-20261125-ab12cd34";
+        let plan = plan_for(&record, &report, Request { unfenced: host_ids(up + 1, size), ..Request::default() });
+        let [(path, content)] = force_new_cluster_files(&plan).try_into().expect("one file");
+        assert_eq!(path, format!("{scratch_dir}/etcd.conf"));
+        assert!(content.contains(&format!("data-dir: '{scratch_dir}/data'")), "{content}");
+        // Nobody else is told to read that file, or to begin with its directory.
+        for lane in plan.steps.iter().filter(|step| step.key != "take" && step.key != "note").flat_map(|s| &s.lanes) {
+            assert!(!to_json(&lane.actions).contains(".rescue-20261125-ab12cd34/etcd.conf"), "{lane:?}");
+            assert!(!to_json(&lane.actions).contains(".rescue-20261125-ab12cd34/data"), "{lane:?}");
+        }
+        for source in [
+            RecoverySource::Database { host: host(1).id },
+            RecoverySource::Snapshot { snapshot: report.snapshots[0].id.clone() },
+        ] {
+            let plan = plan_for(
+                &record,
+                &report,
+                Request { source: Some(source), unfenced: host_ids(up + 1, size), ..Request::default() },
+            );
+            assert_eq!(force_new_cluster_files(&plan), []);
+        }
+    }
+}
+
+#[test]
+fn two_survivors_both_restore_from_the_most_recent_one() {
+    let (record, report) = survivor_report(5, 2);
+    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
+    assert!(plan.can_start(), "{:?}", plan.checks);
+    assert!(plan.title.contains("lab2"), "{}", plan.title);
+    assert_eq!(step(&plan, "take").lanes.len(), 1);
+    let lanes: Vec<(&str, bool)> = step(&plan, "prepare")
+        .lanes
+        .iter()
+        .map(|lane| (lane.location.name(), to_json(lane).contains("\"carry\"")))
+        .collect();
+    assert_eq!(lanes, [("lab1", true), ("lab2", false)]);
+    assert_eq!(step(&plan, "copy").lanes.len(), 2);
+}
+
+#[test]
+fn only_receiving_hosts_need_staging_space() {
+    let (record, mut report) = survivor_report(5, 2);
+    let failed = |report: &SurvivorReport| -> Vec<String> {
+        let plan = plan_for(&record, report, Request { unfenced: host_ids(3, 5), ..Request::default() });
+        plan.checks.iter().filter(|c| c.verdict == Verdict::Fail).map(|c| format!("{} {}", c.name, c.subject)).collect()
+    };
+    report.member_hosts[1].inspection.as_mut().expect("found").staging_free_bytes = Some(0);
+    assert_eq!(failed(&report), [] as [&str; 0], "it has the data that is taken");
+    report.member_hosts[0].inspection.as_mut().expect("found").staging_free_bytes = Some(0);
+    assert_eq!(failed(&report), ["staging_disk lab1"]);
+}
+
+#[test]
+fn database_and_snapshot_sources_need_no_temporary_etcd() {
+    let (record, report) = survivor_report(3, 1);
+    let plan_from = |plan_from| {
+        plan_for(&record, &report, Request { source: Some(plan_from), unfenced: host_ids(2, 3), ..Request::default() })
+    };
+    let database = plan_from(RecoverySource::Database { host: host(1).id });
+    assert!(!keys(&database).contains(&"take"));
+    let prepare = to_json(&step(&database, "prepare").lanes);
+    assert!(
+        prepare.contains("copy-20261125-ab12cd34/member/snap/db") && prepare.contains("--skip-hash-check"),
+        "{prepare}"
+    );
+    let snapshot = plan_from(RecoverySource::Snapshot { snapshot: report.snapshots[0].id.clone() });
+    assert!(keys(&snapshot).starts_with(&["fetch", "hold", "stop", "copy", "prepare"]));
+    assert!(keys(&snapshot).contains(&"content"));
+    assert!(snapshot.can_start(), "{:?}", snapshot.checks);
+}
+
+#[test]
+fn unmet_rescue_preconditions_are_failed_checks() {
+    let failed = |change: fn(&mut SurvivorReport), unfenced: Vec<HostId>| -> Vec<String> {
+        let (record, mut report) = survivor_report(3, 1);
+        change(&mut report);
+        let plan = plan_for(
+            &record,
+            &report,
+            Request { source: Some(RecoverySource::Survivor { host: host(1).id }), unfenced, ..Request::default() },
+        );
+        plan.checks.iter().filter(|c| c.verdict == Verdict::Fail).map(|c| c.name.clone()).collect()
+    };
+    assert_eq!(failed(|_| {}, host_ids(2, 3)), [] as [&str; 0]);
+    assert_eq!(failed(|_| {}, host_ids(2, 2)), ["fenced"], "until a person says so of each");
+    assert_eq!(failed(|_| {}, host_ids(1, 3)), ["fenced"], "one that is reached is not off");
+    assert_eq!(failed(|report| report.has_quorum = true, host_ids(2, 3)), ["no_quorum"]);
+    let damaged = |report: &mut SurvivorReport| {
+        let data = report.survivors[0].data.as_mut().expect("read");
+        (data.log_end, data.log_problem) = (WalState::Damaged, "a wrong checksum".into());
+    };
+    assert_eq!(failed(damaged, host_ids(2, 3)), ["way"]);
+    assert_eq!(
+        failed(
+            |report| report.member_hosts[0].inspection.as_mut().expect("found").data_free_bytes = Some(1 << 20),
+            host_ids(2, 3)
+        ),
+        ["disk"]
+    );
+}
+
+#[test]
+fn hold_and_stop_steps_first_verify_that_there_is_no_quorum() {
+    let (record, mut report) = survivor_report(5, 2);
+    report.member_hosts[0].inspection.as_mut().expect("found").etcdutl_version = None;
+    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
+    for key in ["hold", "stop"] {
+        for lane in &step(&plan, key).lanes {
+            let Effect::Guard { condition: Condition::NoQuorum { cluster, .. }, .. } = &lane.actions[0].effect else {
+                panic!("{key} begins with {:?}", lane.actions[0])
+            };
+            assert_eq!(cluster.members.len(), 5, "those that are gone are asked, too");
+        }
+    }
+    let first = plan.steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.actions).next().expect("one");
+    assert!(matches!(first.effect, Effect::Guard { .. }), "{first:?}");
+}
+
+#[test]
+fn snapshot_from_a_newer_etcd_is_a_refused_option() {
+    let (record, mut report) = survivor_report(3, 1);
+    let newer = Snapshot {
+        id: quorate_domain::SnapshotId::from_random([8; 10]),
+        version: Some(Version::new(3, 6, 0)),
+        ..report.snapshots[0].clone()
+    };
+    report.snapshots.insert(0, newer.clone());
+    report.survivors.iter_mut().for_each(|survivor| survivor.data = None);
+    let refused = |id: &quorate_domain::SnapshotId| {
+        let options = report.options(None);
+        let option = options.iter().find(|option| option.source == RecoverySource::Snapshot { snapshot: id.clone() });
+        option.expect("a way").refused.clone()
+    };
+    assert_eq!(refused(&newer.id), "snapshot is from etcd 3.6; target version is 3.5.16");
+    assert_eq!(refused(&report.snapshots[1].id), "");
+    let best = best_source(&report).expect("a way");
+    assert_eq!(best, RecoverySource::Snapshot { snapshot: report.snapshots[1].id.clone() });
+    // One that somebody names is a way, whose ever it is.
+    let extra = Snapshot { id: quorate_domain::SnapshotId::from_random([9; 10]), cluster: None, ..newer };
+    assert_eq!(report.options(Some(&extra)).len(), report.options(None).len() + 1);
+    assert_eq!(report.options(Some(&report.snapshots[0].clone())).len(), report.options(None).len());
+    assert_eq!(record.id, report.cluster);
+}
+
+#[test]
+fn advises_starting_members_if_that_restores_quorum() {
+    let (record, mut report) = survivor_report(3, 2);
+    let second = report.survivors.iter_mut().find(|s| s.member == "lab2").expect("there");
+    second.state = SurvivorState::Stopped;
+    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), ..Request::default() });
+    let refused = plan.checks.iter().find(|check| check.name == "no_quorum").expect("there");
+    assert_eq!(refused.verdict, Verdict::Fail);
+    assert!(refused.advice.starts_with("Start etcd on lab2"), "{}", refused.advice);
+}
+
+#[test]
+fn excluded_reachable_host_is_stopped_and_keeps_its_data() {
+    let (record, mut report) = survivor_report(5, 2);
+    report.member_hosts[0].inspection.as_mut().expect("found").etcdutl_version = None;
+    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
+    assert!(plan.can_start(), "{:?}", plan.checks);
+    let lanes_of = |key: &str| -> Vec<&Lane> {
+        step(&plan, key).lanes.iter().filter(|lane| lane.location == LaneLocation::for_host(&host(1))).collect()
+    };
+    assert_eq!(
+        (lanes_of("hold").len(), lanes_of("stop").len(), lanes_of("copy").len(), lanes_of("prepare").len()),
+        (1, 1, 1, 0)
+    );
+    let retirement = to_json(&lanes_of("note"));
+    assert!(retirement.contains("disable") && retirement.contains("aside-20261125-ab12cd34"), "{retirement}");
+    assert_eq!(plan.hosts.len(), 2);
+}
+
+#[test]
+fn runbook_with_a_host_to_host_copy_is_valid_shell() {
+    let (record, report) = survivor_report(5, 2);
+    let script =
+        crate::runbook::render(&plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() }));
+    let check = std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs");
+    assert!(check.success(), "{script}");
+    assert!(script.contains("carried=$(mktemp)") && script.contains("Open to clients"), "{script}");
+}
+
+#[test]
+fn member_with_an_unregistered_host_blocks_the_rescue() {
+    let (record, mut report) = survivor_report(3, 1);
+    report.member_hosts.retain(|member_host| member_host.member.name != "lab3");
+    let third = report.survivors.iter_mut().find(|s| s.member == "lab3").expect("there");
+    (third.host, third.state) = (None, SurvivorState::Unknown);
+    let plan = plan_for(&record, &report, Request { unfenced: host_ids(2, 2), ..Request::default() });
+    let failed: Vec<&Check> = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail).collect();
+    assert_eq!(failed.len(), 1, "{:?}", plan.checks);
+    assert_eq!((failed[0].name.as_str(), failed[0].subject.as_str()), ("fenced", "lab3"));
+    assert!(failed[0].advice.starts_with("Add the host first"), "{}", failed[0].advice);
+}
+
+#[test]
+fn unreadable_data_is_not_copied_and_is_reported_as_unreadable() {
+    let (record, mut report) = survivor_report(5, 2);
+    let second = report.survivors.iter_mut().find(|s| s.member == "lab2").expect("there");
+    (second.data, second.problem, second.state) = (None, "Input/output error".into(), SurvivorState::Failed);
+    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
+    assert!(plan.can_start(), "{:?}", plan.checks);
+    let check = |name: &str, subject: &str| {
+        let matching = plan.checks.iter().find(|check| check.name == name && check.subject == subject).expect("there");
+        (matching.verdict, matching.message.clone())
+    };
+    let (verdict, message) = check("survivor", "lab2");
+    assert!(verdict == Verdict::Warn && message.contains("cannot read its data: Input/output error"), "{message}");
+    let data_loss = check("way", "").1;
+    assert!(
+        data_loss.contains("The data of lab2 could not be read") && !data_loss.contains("No entries"),
+        "{data_loss}"
+    );
+    let lane_count = |key: &str| {
+        step(&plan, key).lanes.iter().filter(|lane| lane.location == LaneLocation::for_host(&host(2))).count()
+    };
+    assert_eq!(
+        (lane_count("hold"), lane_count("stop"), lane_count("copy"), lane_count("prepare"), lane_count("note")),
+        (1, 1, 0, 0, 1)
+    );
+}
+
+#[test]
+fn excluded_member_is_verified_to_be_stopped() {
+    let (record, mut report) = survivor_report(5, 2);
+    report.member_hosts[0].inspection.as_mut().expect("found").etcdutl_version = None;
+    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
+    let stop = |n: u8| {
+        let lane = step(&plan, "stop")
+            .lanes
+            .iter()
+            .find(|lane| lane.location == LaneLocation::for_host(&host(n)))
+            .expect("a lane");
+        let waits = lane.actions.iter().filter(|action| matches!(action.effect, Effect::Wait { .. }));
+        (waits.count(), to_json(&lane.actions).contains("/proc/"), to_json(&lane.actions).contains("\"2380\""))
+    };
+    assert_eq!((stop(1), stop(2)), ((1, true, true), (1, true, true)));
+}
+
+#[test]
+fn rescue_accepts_held_hosts_and_rollback_keeps_the_hold() {
+    let (record, mut report) = survivor_report(3, 2);
+    for n in 1..=2u8 {
+        report.held.insert(host(n).id);
+        let inspection = report.member_hosts[usize::from(n) - 1].inspection.as_mut().expect("found");
+        (inspection.held, inspection.running) = (true, false);
+    }
+    for survivor in &mut report.survivors {
+        if survivor.state == SurvivorState::Running {
+            survivor.state = SurvivorState::Held;
+        }
+    }
+    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), ..Request::default() });
+    assert!(plan.can_start(), "{:?}", plan.checks);
+    let majority = plan.checks.iter().find(|check| check.name == "no_quorum").expect("there");
+    assert!(majority.verdict == Verdict::Warn && majority.message.contains("lab2"), "{majority:?}");
+    assert!(!majority.advice.contains("Start etcd"), "it would not start: {}", majority.advice);
+    assert!(step(&plan, "hold").lanes.iter().all(|lane| lane.undo.is_empty() && !lane.actions.is_empty()));
+    assert!(to_json(&step(&plan, "start").lanes).contains("quorate-hold"), "the rescue's own end lifts it");
+    // One that cannot take part was held just the same.
+    report.member_hosts[0].inspection.as_mut().expect("found").etcdutl_version = None;
+    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), ..Request::default() });
+    assert!(step(&plan, "hold").lanes.iter().all(|lane| lane.undo.is_empty()), "{:?}", step(&plan, "hold"));
+}
+
+#[test]
+fn host_to_host_copy_deadline_scales_with_the_size() {
+    let (record, mut report) = survivor_report(5, 2);
+    report.survivors[0].data.as_mut().expect("read").bytes = JsonU64(10 << 30);
+    report.member_hosts.iter_mut().for_each(|member_host| {
+        if let Ok(inspection) = &mut member_host.inspection {
+            inspection.data_free_bytes = Some(1 << 40);
+        }
+    });
+    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
+    let prepare = to_json(&step(&plan, "prepare").lanes);
+    assert!(prepare.contains("\"deadline_seconds\":10300}"), "{prepare}");
+}
+
+#[test]
+fn snapshot_content_is_verified_at_the_initial_revision() {
+    let (record, report) = survivor_report(3, 1);
+    let source = RecoverySource::Snapshot { snapshot: report.snapshots[0].id.clone() };
+    let plan =
+        plan_for(&record, &report, Request { source: Some(source), unfenced: host_ids(2, 3), ..Request::default() });
+    assert!(to_json(step(&plan, "content")).contains("\"revision\":\"1001000\""));
+}
+
+mod failure_cases;

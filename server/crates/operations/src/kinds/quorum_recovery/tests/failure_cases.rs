@@ -1,0 +1,127 @@
+//! Members that come back too early, disks that are not mounted or cannot be read, and data that an earlier operation set aside.
+
+use super::*;
+use quorate_domain::operation::{LogKind, OperationAction, Progress, available_actions};
+
+/// Names of the members that have to have no quorum, and what is said otherwise.
+fn no_quorum_guard(step: &Step) -> (Vec<&str>, &str) {
+    let Effect::Guard { condition: Condition::NoQuorum { cluster, .. }, otherwise } = &step.lanes[0].actions[0].effect
+    else {
+        panic!("{} begins with {:?}", step.key, step.lanes[0].actions[0])
+    };
+    (cluster.members.iter().map(|member| member.name.as_str()).collect(), otherwise)
+}
+
+#[test]
+fn fencing_needs_confirmation_and_no_quorum_among_the_excluded() {
+    let plan = sample_plan();
+    let position = |key: &str| plan.steps.iter().position(|step| step.key == key).expect(key);
+    let changes_inventory = |step: &Step| {
+        to_json(&step.lanes).contains("leave_host_task")
+            || to_json(&step.lanes).contains(r#""update_cluster":{"members""#)
+    };
+    let changing_steps: Vec<&str> =
+        plan.steps.iter().filter(|step| changes_inventory(step)).map(|step| step.key.as_str()).collect();
+    assert_eq!(changing_steps, ["fence"]);
+    let fence = step(&plan, "fence");
+    assert_eq!(to_json(&fence.lanes).matches("leave_host_task").count(), 2);
+    assert!(fence.lanes.iter().all(|lane| lane.undo.is_empty()), "there is no way back");
+    assert_eq!(
+        (plan.point_of_no_return, position("alone") + 1),
+        (u32::try_from(position("fence")).ok(), position("fence"))
+    );
+    // Those who go on answer for the new cluster: only the others are asked.
+    for (key, advice) in [("alone", "Roll back this operation"), ("fence", "Choose Finish manually")] {
+        let (probed, otherwise) = no_quorum_guard(step(&plan, key));
+        assert_eq!(probed, ["lab2", "lab3"]);
+        assert!(otherwise.contains(advice), "{otherwise}");
+    }
+    // It was pressed, and the others were back: all of it can still be taken back.
+    let mut progress = Progress::new(plan.steps.len());
+    for number in 0..position("alone") {
+        progress.apply(number, LogKind::Started).expect("legal");
+        progress.apply(number, LogKind::Succeeded).expect("legal");
+    }
+    for kind in [LogKind::Paused, LogKind::Proceeded, LogKind::Started, LogKind::Failed] {
+        progress.apply(position("alone"), kind).expect("legal");
+    }
+    assert!(available_actions(&progress, &[], plan.point_of_no_return).contains(&OperationAction::Undo));
+}
+
+#[test]
+fn no_fencing_if_all_members_are_included() {
+    let (record, mut report) = survivor_report(3, 3);
+    report.survivors.iter_mut().for_each(|survivor| survivor.state = SurvivorState::Failed);
+    let plan = plan_for(&record, &report, Request::default());
+    assert!(!keys(&plan).contains(&"alone") && !keys(&plan).contains(&"fence"), "{:?}", keys(&plan));
+    let first = plan.steps.iter().position(|step| step.confirmation.is_some()).expect("one waits");
+    assert!(plan.steps[first].key.starts_with("open_") && plan.point_of_no_return == u32::try_from(first).ok());
+    let script = crate::runbook::render(&plan);
+    assert!(std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs").success());
+}
+
+#[test]
+fn unmounted_disk_must_be_mounted_or_its_host_excluded() {
+    let (record, mut report) = survivor_report(3, 2);
+    let second = report.survivors.iter_mut().find(|survivor| survivor.member == "lab2").expect("there");
+    (second.data, second.state, second.problem) = (None, SurvivorState::Failed, "/var/lib/etcd is not mounted".into());
+    second.unmounted = "/var/lib/etcd".into();
+    let refused = |left_out: Vec<HostId>| -> Vec<(String, String)> {
+        let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), left_out, ..Request::default() });
+        assert!(
+            !to_json(&step(&plan, "prepare").lanes).contains("\"lab2\""),
+            "nothing is restored over the bare directory"
+        );
+        let failed = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail);
+        failed.map(|check| (check.name.clone(), check.subject.clone())).collect()
+    };
+    let pair = |name: &str, subject: &str| (name.to_owned(), subject.to_owned());
+    assert_eq!(refused(Vec::new()), [pair("no_quorum", ""), pair("survivor", "lab2")], "with it there is a majority");
+    assert_eq!(refused(host_ids(2, 2)), []);
+    assert_eq!(refused(host_ids(1, 2)), [pair("survivor", "lab1")], "one that has its disk counts");
+}
+
+#[test]
+fn only_the_source_hosts_copy_must_be_complete() {
+    let (record, report) = survivor_report(5, 2);
+    let required = |source: RecoverySource| -> Vec<bool> {
+        let plan = plan_for(
+            &record,
+            &report,
+            Request { source: Some(source), unfenced: host_ids(3, 5), ..Request::default() },
+        );
+        let lanes = step(&plan, "copy").lanes.iter();
+        lanes.map(|lane| !to_json(lane).contains("the original stays in place until it is moved aside")).collect()
+    };
+    assert_eq!(required(RecoverySource::Survivor { host: host(2).id }), [false, true]);
+    assert_eq!(required(RecoverySource::Database { host: host(1).id }), [true, false]);
+    assert_eq!(required(RecoverySource::Snapshot { snapshot: report.snapshots[0].id.clone() }), [false, false]);
+}
+
+#[test]
+fn most_recent_source_is_the_default() {
+    let (_, mut report) = survivor_report(3, 1);
+    assert_eq!(best_source(&report).expect("a way"), RecoverySource::Survivor { host: host(1).id });
+    report.snapshots[0].revision = Some(JsonU64(9000));
+    assert_eq!(
+        best_source(&report).expect("a way"),
+        RecoverySource::Snapshot { snapshot: report.snapshots[0].id.clone() }
+    );
+}
+
+#[test]
+fn warns_about_data_that_an_earlier_operation_moved_aside() {
+    let (record, mut report) = survivor_report(3, 2);
+    let second = report.survivors.iter_mut().find(|survivor| survivor.member == "lab2").expect("there");
+    (second.data, second.state, second.moved_data_path) =
+        (None, SurvivorState::Stopped, "/var/lib/etcd/aside-t/member".into());
+    let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), ..Request::default() });
+    let check = plan.checks.iter().find(|check| check.name == "survivor" && check.subject == "lab2").expect("there");
+    assert!(check.verdict == Verdict::Warn && check.message.contains("moved to /var/lib/etcd/aside-t"), "{check:?}");
+    let source_check = plan.checks.iter().find(|check| check.name == "way").expect("there");
+    assert!(
+        source_check.message.contains("The data of lab2 was moved aside by an earlier operation"),
+        "{}",
+        source_check.message
+    );
+}

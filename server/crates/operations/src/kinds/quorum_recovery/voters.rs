@@ -1,0 +1,61 @@
+//! Compares etcd's own member list with the console's inventory, for a cluster without quorum.
+
+use crate::{context::Planner, kinds::restore_in_place::inspect::MemberHost, survivor};
+use quorate_domain::{
+    cluster::ClusterRecord,
+    snapshots::{MembershipDifference, Survivor},
+};
+use quorate_etcd::MemberList;
+
+/// A member of etcd's list.
+struct EtcdMember {
+    peer_urls: Vec<String>,
+    is_voter: bool,
+}
+
+/// Uses `live` if a member responded, and otherwise the database of the best of the ranked `survivors`.
+pub(super) async fn difference(
+    planner: &Planner,
+    record: &ClusterRecord,
+    live: Option<MemberList>,
+    survivors: &[Survivor],
+    member_hosts: &[MemberHost],
+) -> MembershipDifference {
+    let listed = match live {
+        Some(list) => {
+            list.members.into_iter().map(|m| EtcdMember { peer_urls: m.peer_urls, is_voter: !m.is_learner }).collect()
+        }
+        None => stored_members(planner, record, survivors, member_hosts).await.unwrap_or_default(),
+    };
+    let is_voter = |url: &String| listed.iter().any(|m| m.is_voter && m.peer_urls.contains(url));
+    // No list could be read, or it belongs to another cluster.
+    if !record.members.iter().any(|member| is_voter(&member.peer_url)) {
+        return MembershipDifference::default();
+    }
+    let others = listed.iter().filter(|m| m.is_voter && !is_recorded(record, &m.peer_urls));
+    MembershipDifference {
+        non_voters: record.members.iter().filter(|m| !is_voter(&m.peer_url)).map(|m| m.name.clone()).collect(),
+        other_voters: others.map(|m| m.peer_urls.join(",")).collect(),
+    }
+}
+
+async fn stored_members(
+    planner: &Planner,
+    record: &ClusterRecord,
+    survivors: &[Survivor],
+    member_hosts: &[MemberHost],
+) -> Option<Vec<EtcdMember>> {
+    let best = survivors.iter().find(|s| s.data.as_ref().is_some_and(|data| data.db_problem.is_empty()))?;
+    let member_host = member_hosts.iter().find(|member_host| member_host.member.name == best.member)?;
+    let host = planner.connect(&member_host.host.id, &member_host.host.name).await.ok()?;
+    let members = survivor::stored_members(&host, &member_host.member.data_dir).await.ok()?;
+    // The database can still mark a promoted member as a learner, and the console promotes all that it adds.
+    let listed = members
+        .into_iter()
+        .map(|m| EtcdMember { is_voter: !m.learner || is_recorded(record, &m.peer_urls), peer_urls: m.peer_urls });
+    Some(listed.collect())
+}
+
+fn is_recorded(record: &ClusterRecord, peer_urls: &[String]) -> bool {
+    record.members.iter().any(|member| peer_urls.contains(&member.peer_url))
+}

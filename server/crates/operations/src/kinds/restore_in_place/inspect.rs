@@ -1,0 +1,318 @@
+//! What a restore finds: who answers, and what lies on each member's host. Invariant: looks only, and asks nothing that needs
+//! quorum to be answered; a host that is not reached is a failed check.
+
+use super::settings;
+use crate::{
+    config::MemberConfig,
+    context::Planner,
+    effect::{ClusterTarget, MemberTarget},
+    error::PlanError,
+    membership::is_loopback_url,
+    observe::Observation,
+    restoring,
+    steps::hold::{self, PriorUnitState},
+};
+use futures::future::join_all;
+use quorate_domain::{
+    HostId,
+    cluster::{ClusterMemberRecord, ClusterRecord},
+    host::HostSummary,
+    json_u64::JsonU64,
+    names::check_name,
+    plan::Check,
+    version::Version,
+};
+use quorate_etcd::StatusReply;
+use quorate_remote::{Command, Host};
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::timeout;
+
+const DEADLINE: Duration = Duration::from_secs(20);
+/// For the way to a member and its answer.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A member and its host.
+pub(in crate::kinds) struct MemberHost {
+    pub member: ClusterMemberRecord,
+    pub host: HostSummary,
+    pub inspection: Result<HostInspection, String>,
+}
+
+/// What lies on a host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::kinds) struct HostInspection {
+    /// Its etcd runs, or tries to.
+    pub running: bool,
+    /// Its etcd's version.
+    pub etcd_version: Option<Version>,
+    /// Path of etcdutl, or of an etcdctl that can restore snapshots; empty if there is neither.
+    pub etcdutl: String,
+    /// Its version.
+    pub etcdutl_version: Option<Version>,
+    /// Bytes free where the data lies.
+    pub data_free_bytes: Option<u64>,
+    /// Bytes free where what is brought lies before that.
+    pub staging_free_bytes: Option<u64>,
+    /// `owner:group` of the data.
+    pub owner: String,
+    /// An operation with this token was here.
+    pub token_used: bool,
+    /// It set a member's data aside, which still lies there.
+    pub has_aside_data: bool,
+    /// An operation that has not ended keeps its etcd from starting.
+    pub held: bool,
+    /// Its configuration.
+    pub config: MemberConfig,
+    /// Its configuration before an unfinished operation restricted the listeners to loopback.
+    pub config_before: Option<MemberConfig>,
+    /// Its WAL directory, if that is separate.
+    pub wal_dir: Option<String>,
+}
+
+impl HostInspection {
+    /// How its unit was found.
+    pub fn prior_state(&self) -> PriorUnitState {
+        PriorUnitState::new(self.held, self.running)
+    }
+
+    /// A warning if the member serves the v2 API.
+    pub fn v2_check(&self, host: &str) -> Option<Check> {
+        let enabled = self.config.get("enable-v2") == Some("true");
+        enabled.then(|| restoring::v2_check(host, "enable-v2 is set; all v2 keys will be lost"))
+    }
+
+    /// The configuration with which it serves clients.
+    pub fn open_config(&self) -> &MemberConfig {
+        self.config_before.as_ref().unwrap_or(&self.config)
+    }
+}
+
+/// The cluster as it answers.
+pub(in crate::kinds) struct LiveStatus {
+    /// Names of the voters that answer. No snapshot is taken of a learner: it may be far behind.
+    pub responding_voters: Vec<String>,
+    /// The newest revision among all that answer.
+    pub revision: Option<JsonU64>,
+    /// The members that are confirmed, or why none are.
+    pub observation: Result<Observation, String>,
+}
+
+/// Asks each member by itself, and all of them who is in the cluster.
+pub(in crate::kinds) async fn live_status(planner: &Planner, record: &ClusterRecord) -> LiveStatus {
+    let target = ClusterTarget::from(record);
+    let query = async |member: &MemberTarget| {
+        let query = async {
+            let client = planner.client(&target, member).await.ok()?;
+            client.status_without_quorum(STATUS_TIMEOUT).await.ok()
+        };
+        timeout(STATUS_TIMEOUT, query).await.ok().flatten()
+    };
+    let (statuses, observation) = tokio::join!(join_all(target.members.iter().map(query)), planner.observe(&target));
+    LiveStatus {
+        responding_voters: responding_voters(&target.members, &statuses),
+        revision: statuses.iter().flatten().map(|status| status.status.revision).max(),
+        observation,
+    }
+}
+
+/// Names of those that answered as voters.
+fn responding_voters(members: &[MemberTarget], statuses: &[Option<StatusReply>]) -> Vec<String> {
+    let responding = members.iter().zip(statuses).filter_map(|(member, status)| Some((member, status.as_ref()?)));
+    responding.filter(|(_, status)| !status.is_learner).map(|(member, _)| member.name.clone()).collect()
+}
+
+/// Looks at the hosts of all members; names of members whose hosts the console does not know.
+///
+/// # Errors
+/// The store failed.
+pub(in crate::kinds) async fn inspect_hosts(
+    planner: &Planner,
+    record: &ClusterRecord,
+    token: &str,
+) -> Result<(Vec<MemberHost>, Vec<String>), PlanError> {
+    inspect_hosts_except(planner, record, token, &BTreeMap::new()).await
+}
+
+/// Like [`sites`], but does not connect to the hosts in `unreachable`, which maps each to the cause.
+///
+/// # Errors
+/// The store failed.
+pub(in crate::kinds) async fn inspect_hosts_except(
+    planner: &Planner,
+    record: &ClusterRecord,
+    token: &str,
+    unreachable: &BTreeMap<HostId, String>,
+) -> Result<(Vec<MemberHost>, Vec<String>), PlanError> {
+    let (mut registered, mut unregistered) = (Vec::new(), Vec::new());
+    for member in &record.members {
+        match planner.host_of(member).await? {
+            Some(host) => registered.push((member.clone(), host)),
+            None => unregistered.push(member.name.clone()),
+        }
+    }
+    let member_hosts = join_all(registered.into_iter().map(async |(member, host)| {
+        let inspection = match unreachable.get(&host.id) {
+            Some(cause) => Err(cause.clone()),
+            None => inspect_host(planner, &member, &host, token).await,
+        };
+        MemberHost { member, host, inspection }
+    }));
+    Ok((member_hosts.await, unregistered))
+}
+
+/// $1 unit, $2 data directory, $3 token, $4 the hold, $5 etcd. Before 3.6, etcdctl restores snapshots too, and some packages have no etcdutl.
+const INSPECT_SCRIPT: &str = r#"say() { printf '%s\t%s\n' "$1" "$2"; }
+say state "$(systemctl show --property=ActiveState --value "$1")"
+version=$("$5" --version 2>/dev/null | sed -n 's/^etcd Version: //p')
+say etcd "$version"
+for tool in "${5%/*}/etcdutl" "$(command -v etcdutl)" "${5%/*}/etcdctl" "$(command -v etcdctl)"; do
+  case $tool:$version in *utl:* | *ctl:3.[45].*) ;; *) continue ;; esac
+  found=$(ETCDCTL_API=3 "$tool" version 2>/dev/null | sed -n 's/^etcd[uc]tl version: //p')
+  [ -n "$found" ] || continue
+  say etcdutl "$tool"
+  say etcdutl_version "$found"
+  [ "$found" != "$version" ] || break
+done
+say free "$(df --output=avail --block-size=1 -- "$2" 2>/dev/null | tail -n 1 | tr -d ' ')"
+say owner "$(stat -L -c %U:%G -- "$2/member" 2>/dev/null || stat -L -c %U:%G -- "$2" 2>/dev/null)"
+[ ! -e "$2/aside-$3" ] || say used yes
+[ ! -e "$2/aside-$3/member" ] || say kept yes
+[ ! -e "$4" ] || say held yes
+"#;
+
+async fn inspect_host(
+    planner: &Planner,
+    member: &ClusterMemberRecord,
+    host: &HostSummary,
+    token: &str,
+) -> Result<HostInspection, String> {
+    let connection = planner.connect(&host.id, &host.name).await.map_err(|e| e.to_string())?;
+    member.layout.check_controllable()?;
+    if member.data_dir.is_empty() {
+        return Err("data directory unknown".into());
+    }
+    let config = MemberConfig::read(&connection, &member.layout.unit).await?;
+    let config_before = match is_closed_to_clients(member, &config) {
+        true => config_before(&connection, &config).await?,
+        false => None,
+    };
+    let output = run_inspect_script(&connection, member, token, &config.binary).await?;
+    let (fields, running) = parse(&output);
+    let field = |name: &str| fields.get(name).copied().unwrap_or_default();
+    Ok(HostInspection {
+        running,
+        etcd_version: field("etcd").parse().ok(),
+        etcdutl: field("etcdutl").to_owned(),
+        etcdutl_version: field("etcdutl_version").parse().ok(),
+        data_free_bytes: field("free").parse().ok(),
+        staging_free_bytes: connection.staging_free().await.ok(),
+        owner: field("owner").to_owned(),
+        token_used: fields.contains_key("used"),
+        has_aside_data: fields.contains_key("kept"),
+        held: fields.contains_key("held"),
+        wal_dir: settings::wal_dir(&config),
+        config,
+        config_before,
+    })
+}
+
+/// Whether it listens for clients on its own host only, and is expected to serve others.
+fn is_closed_to_clients(member: &ClusterMemberRecord, config: &MemberConfig) -> bool {
+    let listeners = config.get("listen-client-urls").unwrap_or_default();
+    let local = listeners.split(',').map(str::trim).all(is_loopback_url);
+    !listeners.is_empty() && local && !is_loopback_url(member.client_url.trim())
+}
+
+/// The configuration that the operation replaced whose token is in `closed`.
+async fn config_before(host: &Host, closed: &MemberConfig) -> Result<Option<MemberConfig>, String> {
+    match closed.get("initial-cluster-token").filter(|token| check_name(token).is_ok()) {
+        Some(token) => closed.before_operation(host, token).await,
+        None => Ok(None),
+    }
+}
+
+async fn run_inspect_script(
+    host: &Host,
+    member: &ClusterMemberRecord,
+    token: &str,
+    etcd: &str,
+) -> Result<String, String> {
+    let hold = hold::hold_path(&member.layout.unit);
+    let command = Command::script(INSPECT_SCRIPT, &[&member.layout.unit, &member.data_dir, token, &hold, etcd])
+        .root()
+        .deadline(DEADLINE);
+    let output = host.run(command).await.map_err(|error| error.to_string())?;
+    Ok(output.text().into_owned())
+}
+
+/// Reads `name<tab>answer` lines; and whether the unit runs or tries to.
+fn parse(text: &str) -> (BTreeMap<&str, &str>, bool) {
+    let fields: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once('\t')).collect();
+    let state = fields.get("state").copied().unwrap_or_default();
+    let running = !matches!(state, "inactive" | "failed" | "");
+    (fields, running)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loopback_only_member_is_closed_unless_its_url_is_loopback() {
+        let mut member = crate::membership::sample::context(1, &[]).record.members.remove(0);
+        let conf = |urls: &str| MemberConfig::from_yaml(&format!("name: 'lab1'\nlisten-client-urls: '{urls}'\n"));
+        assert!(is_closed_to_clients(&member, &conf("http://127.0.0.1:2379,http://localhost:2379")));
+        assert!(!is_closed_to_clients(&member, &conf("http://10.77.0.11:2379,http://localhost:2379")));
+        assert!(
+            !is_closed_to_clients(&member, &conf("http://0.0.0.0:2379")) && !is_closed_to_clients(&member, &conf(""))
+        );
+        member.client_url = "http://127.0.0.1:2379".into();
+        assert!(!is_closed_to_clients(&member, &conf("http://127.0.0.1:2379")));
+    }
+
+    #[test]
+    fn learners_are_not_counted_as_responding_voters() {
+        let context = crate::membership::sample::with_learner(3, "3.5.16");
+        let target = ClusterTarget::from(&context.record);
+        let mut statuses: Vec<_> = context.observation.expect("seen").statuses.into_values().map(Some).collect();
+        assert_eq!(responding_voters(&target.members, &statuses), ["lab1", "lab2"]);
+        statuses[0] = None;
+        assert_eq!(responding_voters(&target.members, &statuses), ["lab2"]);
+    }
+
+    #[test]
+    fn restore_tool_is_next_to_etcd_and_etcdctl_only_before_3_6() {
+        let chosen = |etcd: &str, tools: &[(&str, &str)]| {
+            let dir = tempfile::tempdir().expect("a directory");
+            let program = |name: &str, output: String| {
+                let path = dir.path().join(name);
+                std::fs::write(&path, format!("#!/bin/sh\necho '{output}'\n")).expect("written");
+                std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755))
+                    .expect("a program");
+                path
+            };
+            let binary = program("etcd", format!("etcd Version: {etcd}"));
+            for (name, version) in tools {
+                program(name, format!("{name} version: {version}"));
+            }
+            let mut command = std::process::Command::new("sh");
+            command.args(["-c", INSPECT_SCRIPT, "sh", "none.service", "/none", "token", "/none"]).arg(binary);
+            let output = String::from_utf8(command.output().expect("sh runs").stdout).expect("text");
+            let tool = std::path::PathBuf::from(*parse(&output).0.get("etcdutl")?);
+            Some(tool.strip_prefix(dir.path()).ok()?.to_str()?.to_owned())
+        };
+        assert_eq!(chosen("3.5.99", &[("etcdutl", "3.5.99"), ("etcdctl", "3.5.99")]).as_deref(), Some("etcdutl"));
+        assert_eq!(chosen("3.5.99", &[("etcdutl", "3.5.98"), ("etcdctl", "3.5.99")]).as_deref(), Some("etcdctl"));
+        assert_eq!(chosen("3.4.99", &[("etcdctl", "3.4.99")]).as_deref(), Some("etcdctl"));
+        assert_eq!(chosen("3.6.99", &[("etcdctl", "3.6.99")]), None);
+    }
+
+    #[test]
+    fn parses_the_inspection_output() {
+        let (fields, running) = parse("state\tactivating\netcd\t3.5.16\nfree\t5\n");
+        assert!(running && fields.get("etcd") == Some(&"3.5.16"));
+        assert!(!parse("state\tfailed\n").1 && !parse("").1);
+        let check = std::process::Command::new("sh").args(["-n", "-c", INSPECT_SCRIPT]).status().expect("sh runs");
+        assert!(check.success());
+    }
+}

@@ -1,0 +1,168 @@
+//! Whether the new addresses of a member can be had: on its host, from the others, and from the console. Invariant: looks only;
+//! a port that etcd holds itself is its own to give, because it is restarted.
+
+use crate::{
+    context::Planner,
+    effect::MemberRef,
+    kinds::remove_member,
+    membership::{ClusterMember, PlanningContext},
+    provision::check_client_port,
+    steps::ReversibleActions,
+};
+use futures::future::join_all;
+use quorate_domain::{
+    host::{DEFAULT_DATA_DIR, HostFacts},
+    membership::UpdateUrlsParams,
+    names::split_url,
+    plan::{Check, Verdict},
+    preflight,
+};
+use quorate_remote::{facts, firewall, ports};
+use std::net::IpAddr;
+
+/// What was seen.
+#[derive(Default)]
+pub(super) struct UrlPreflight {
+    /// Verdicts.
+    pub checks: Vec<Check>,
+    /// Who is connected to the client URL that goes, in a sentence.
+    pub client_warnings: Vec<String>,
+    /// Replaces certificates that lack a new address.
+    pub certificates: ReversibleActions,
+}
+
+impl UrlPreflight {
+    /// Looks at the member's host, from the others' hosts, and from here. A host that is not reached says nothing: that its
+    /// file cannot be written is a check of its own.
+    pub(super) async fn run(
+        planner: &Planner,
+        context: &PlanningContext,
+        member: &ClusterMember,
+        params: &UpdateUrlsParams,
+    ) -> Self {
+        let (Some(host), Some(connection)) = (&member.host, &member.connection) else { return Self::default() };
+        let member_ref = member.member_ref();
+        let data_dir = member.record.as_ref().map_or(DEFAULT_DATA_DIR, |record| record.data_dir.as_str());
+        let new_addresses: Vec<(String, u16)> =
+            [&params.peer_url, &params.client_url].into_iter().filter_map(|url| split_url(url).ok()).collect();
+        let new_ports: Vec<u16> = new_addresses.iter().map(|(_, port)| *port).collect();
+        let mut result = Self::default();
+        match facts::gather(connection, data_dir, &new_ports, planner.inventory.now()).await {
+            Ok(facts) => result.checks.extend(address_checks(&facts, &member_ref, params)),
+            Err(error) => {
+                let advice = "Fix the connection on the host's page, then review the plan again";
+                result.checks.push(Check::new("contact", &member_ref.name, Verdict::Fail, error.to_string(), advice));
+            }
+        }
+        if member_ref.peer_url != params.peer_url
+            && let Ok(to) = split_url(&params.peer_url)
+        {
+            let others: Vec<&ClusterMember> =
+                context.members.iter().filter(|other| other.listed.id != params.member).collect();
+            let checks = join_all(others.iter().map(|other| peer_port_check(other, &member_ref.name, &to))).await;
+            for check in checks.into_iter().flatten() {
+                result.checks.push(firewall::advise(check, Some(connection.as_ref()), &to.0, to.1).await);
+            }
+        }
+        if member_ref.client_url != params.client_url
+            && let Ok((address, port)) = split_url(&params.client_url)
+        {
+            let connection_mode = context.record.reach;
+            result
+                .checks
+                .push(check_client_port(planner, connection_mode, host, connection, (address.as_str(), port)).await);
+            result.client_warnings = remove_member::client_warnings(context, &[member]).await;
+        }
+        match super::certificate::reissue(planner, member, params).await {
+            Ok(certificates) => result.certificates = certificates,
+            Err(check) => result.checks.push(check),
+        }
+        result
+    }
+}
+
+/// Whether another member would reach it there.
+async fn peer_port_check(from: &ClusterMember, name: &str, to: &(String, u16)) -> Option<Check> {
+    let connection = from.connection.as_ref()?;
+    let results = ports::probe(connection, std::slice::from_ref(to)).await.ok()?;
+    Some(preflight::port_check(&from.name(), name, to.1, results.first().copied()?))
+}
+
+/// Whether the host has the addresses, and the ports are free or its etcd's own.
+fn address_checks(facts: &HostFacts, member_ref: &MemberRef, params: &UpdateUrlsParams) -> Vec<Check> {
+    let current: Vec<(String, u16)> =
+        [&member_ref.peer_url, &member_ref.client_url].into_iter().filter_map(|url| split_url(url).ok()).collect();
+    let mut checks = Vec::new();
+    for (current_url, url) in [(&member_ref.peer_url, &params.peer_url), (&member_ref.client_url, &params.client_url)] {
+        let Ok((address, port)) = split_url(url) else { continue };
+        if current_url == url {
+            continue;
+        }
+        let holder = facts.ports_in_use.iter().find(|p| p.port == port);
+        let (verdict, message) = match holder {
+            _ if current.iter().any(|(_, current)| *current == port) => {
+                (Verdict::Pass, "in use by this member".to_owned())
+            }
+            None => (Verdict::Pass, "free".into()),
+            Some(p) => (Verdict::Fail, format!("in use by {}", p.process.as_deref().unwrap_or("another process"))),
+        };
+        let advice = "Stop the process that uses the port, or choose another port";
+        checks.push(Check::new(format!("port_{port}"), &member_ref.name, verdict, message, advice));
+        if let Ok(ip) = address.parse::<IpAddr>()
+            && !current.iter().any(|(current, _)| *current == address)
+        {
+            let is_assigned = facts.addresses.iter().any(|current| current.parse::<IpAddr>() == Ok(ip));
+            let verdict = if is_assigned { Verdict::Pass } else { Verdict::Fail };
+            let message = match is_assigned {
+                true => format!("{address} is assigned to the host"),
+                false => format!("{address} is not assigned to the host, which has: {}", facts.addresses.join(", ")),
+            };
+            let advice = "etcd can listen only on local addresses. Assign this address to the host first, or choose \
+                 another address";
+            checks.push(Check::new("address", &member_ref.name, verdict, message, advice));
+        }
+    }
+    checks
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kinds::install_cluster::tests::{facts, host};
+    use quorate_domain::{ClusterId, MemberId, host::PortInUse};
+
+    fn verdicts(peer_url: &str, client_url: &str) -> Vec<(String, bool)> {
+        let mut facts = facts(&host(2));
+        let used = |port, process: &str| PortInUse { port, process: Some(process.into()) };
+        facts.ports_in_use = vec![used(2380, "etcd"), used(2379, "etcd"), used(9000, "minio")];
+        let member_ref = MemberRef {
+            name: "lab2".into(),
+            id: Some(MemberId(2)),
+            peer_url: "http://10.77.0.12:2380".into(),
+            client_url: "http://10.77.0.12:2379".into(),
+        };
+        let mut params = UpdateUrlsParams {
+            cluster: ClusterId::from_random([1; 10]),
+            member: MemberId(2),
+            peer_url: peer_url.into(),
+            client_url: client_url.into(),
+            token: String::new(),
+        };
+        params.fill_defaults(&member_ref.peer_url, &member_ref.client_url);
+        let checks = address_checks(&facts, &member_ref, &params).into_iter();
+        checks.map(|check| (check.name, check.verdict == Verdict::Pass)).collect()
+    }
+
+    #[test]
+    fn port_must_be_free_or_own_and_address_must_be_local() {
+        let result = |name: &str, passes: bool| (name.to_owned(), passes);
+        assert_eq!(verdicts("", ""), []);
+        assert_eq!(verdicts("http://10.77.0.12:2390", ""), [result("port_2390", true)]);
+        assert_eq!(verdicts("http://10.77.0.12:9000", ""), [result("port_9000", false)]);
+        let swapped = verdicts("http://10.77.0.12:2379", "http://10.77.0.12:2380");
+        assert_eq!(swapped, [result("port_2379", true), result("port_2380", true)]);
+        let foreign_address = verdicts("", "http://10.0.0.9:2379");
+        assert_eq!(foreign_address, [result("port_2379", true), result("address", false)]);
+        assert_eq!(verdicts("", "http://db2:2379"), [result("port_2379", true)], "a name is not listened at");
+    }
+}

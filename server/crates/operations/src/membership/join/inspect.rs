@@ -1,0 +1,300 @@
+//! Inspects the hosts of new members and decides their layout. Changes nothing.
+
+use super::{
+    JoinPlan, JoinRequest, NewMember,
+    copy::UnitSource,
+    identity::{Identity, Translation, same_network, url_address},
+    template::Template,
+    tls::Sources,
+};
+use crate::{
+    certificates::TlsFiles,
+    context::Planner,
+    error::PlanError,
+    membership::{ClusterMember, PlanningContext, hosts::release_if_removed},
+    provision::{self, PeerEndpoint, Survey, SurveyedHost},
+};
+use futures::future::join_all;
+use quorate_domain::{
+    MemberId,
+    cluster::is_local_url,
+    host::{EtcdFacts, HostFacts, HostSummary},
+    install::{BinarySource, InstallMember, InstallParams},
+    membership::check_new_members,
+    names::split_url,
+    plan::{Check, Verdict},
+    version::Version,
+};
+use std::collections::BTreeMap;
+
+/// Inspects the hosts of the new members and completes the request.
+///
+/// # Errors
+/// Invalid parameters, or the store failed.
+pub(crate) async fn inspect_hosts(
+    planner: &Planner,
+    context: &PlanningContext,
+    request: JoinRequest<'_>,
+) -> Result<JoinPlan, PlanError> {
+    if request.download_url.is_empty() {
+        *request.download_url = planner.inventory.download_url();
+    }
+    let mut hosts = provision::load_hosts(planner, request.members).await?;
+    hosts.iter_mut().for_each(|host| release_if_removed(context, host));
+    let mut joining = JoinPlan::new(context, &request, hosts);
+    let template = match Template::read(context, &joining.leaving_ids).await {
+        Ok(template) => template,
+        Err(reason) => return Ok(joining.without_template(&reason)),
+    };
+    let facts = fill_defaults(planner, &mut joining, &template, &request).await;
+    request.members.clone_from(&joining.params.members);
+    *request.source = Some(joining.params.source.clone());
+    check_names_are_free(context, &joining.params.members, &joining.leaving_ids)?;
+    let translations = translations(context, &joining, &template, &facts).await;
+    let installed: Vec<EtcdFacts> = facts.into_iter().map(|facts| facts.map(|f| f.etcd).unwrap_or_default()).collect();
+    let blueprints = match joining.derive(context, &template, translations, &installed) {
+        Ok(blueprints) => blueprints,
+        Err(reason) => return Ok(joining.without_template(&reason)),
+    };
+    joining.survey = provision::survey_hosts(planner, &joining.params, &joining.hosts, blueprints).await;
+    for (host, surveyed) in joining.hosts.iter_mut().zip(&mut joining.survey.hosts) {
+        assume_removed(host, surveyed, request.leaving, &joining.params);
+    }
+    joining.release = provision::resolve(&joining.params, &joining.survey).await;
+    let mut checks = joining.survey.checks(&joining.params, &joining.hosts);
+    checks.extend(joining.release.checks.iter().cloned());
+    let remaining_hosts = context.remaining(&joining.leaving_ids).filter_map(|member| member.host.clone());
+    checks.extend(provision::same_machine_checks(
+        &joining.hosts.iter().cloned().chain(remaining_hosts).collect::<Vec<_>>(),
+    ));
+    checks.extend(peer_port_checks(context, &joining).await);
+    checks.extend(template_checks(&template));
+    let pki = planner.inventory.pki(&context.record.id).await.map_err(|reason| PlanError::field("cluster", reason))?;
+    for (new, surveyed) in joining.new_members.iter_mut().zip(&joining.survey.hosts) {
+        let present = present_certificates(&template, new, surveyed).await;
+        let sources = Sources { pki: &pki, present: &present, now: planner.inventory.now() };
+        new.certificates = template.certificates(&new.translation, &new.config, &sources);
+        checks.extend(member_checks(&template, new, surveyed));
+    }
+    joining.checks.extend(checks);
+    joining.warnings = joining.release.warnings.clone();
+    Ok(joining)
+}
+
+/// Completes the members and the source of the binaries. A host's paths depend on its name, so this precedes the survey.
+async fn fill_defaults(
+    planner: &Planner,
+    joining: &mut JoinPlan,
+    template: &Template,
+    request: &JoinRequest<'_>,
+) -> Vec<Option<HostFacts>> {
+    let params = &mut joining.params;
+    let port = |url: &str, default| split_url(url).map_or(default, |(_, port)| port);
+    params.peer_port = port(&template.peer_url, params.peer_port);
+    params.client_port = template.client_urls.first().map_or(params.client_port, |url| port(url, params.client_port));
+    let wants_package = request.source.is_none() && template.packaged;
+    if wants_package {
+        params.source = BinarySource::Package;
+    }
+    let footprint = template.footprint();
+    let results = join_all(joining.hosts.iter().map(|host| provision::gather(planner, params, host, &footprint))).await;
+    let facts: Vec<Option<HostFacts>> =
+        results.into_iter().map(|results| results.ok().map(|(_, facts)| facts)).collect();
+    for ((member, host), facts) in params.members.iter_mut().zip(&joining.hosts).zip(&facts) {
+        if member.name.is_empty() {
+            member.name.clone_from(&host.name);
+        }
+        if member.address.is_empty() {
+            // The SSH address can be in a management network that the members do not use.
+            let default_address = provision::default_peer_address(host, facts.as_ref());
+            let mut candidates =
+                std::iter::once(&default_address).chain(facts.iter().flat_map(|facts| &facts.addresses));
+            member.address = candidates
+                .find(|candidates| same_network(candidates, &template.identity.address))
+                .unwrap_or(&default_address)
+                .clone();
+        }
+    }
+    if request.source.is_none() {
+        params.source = default_source(template.packaged, params.version, &facts);
+    }
+    facts
+}
+
+/// The package if the members use it and every host offers it, otherwise existing binaries, otherwise a download.
+pub(super) fn default_source(packaged: bool, version: Version, hosts: &[Option<HostFacts>]) -> BinarySource {
+    let all = |predicate: &dyn Fn(&HostFacts) -> bool| hosts.iter().all(|facts| facts.as_ref().is_some_and(predicate));
+    if packaged && all(&|facts| facts.packages.as_ref().is_some_and(|packages| packages.for_release(version).is_some()))
+    {
+        BinarySource::Package
+    } else if all(&|facts| facts.etcd.binary_version == Some(version) && facts.etcd.binaries.len() == 3) {
+        BinarySource::Installed
+    } else {
+        BinarySource::Download
+    }
+}
+
+async fn translations(
+    context: &PlanningContext,
+    joining: &JoinPlan,
+    template: &Template,
+    facts: &[Option<HostFacts>],
+) -> Vec<Translation> {
+    let peers: Vec<_> =
+        context.remaining(&joining.leaving_ids).filter_map(|member| member.connection.as_ref()).collect();
+    let mut translations = Vec::new();
+    for ((member, host), facts) in joining.params.members.iter().zip(&joining.hosts).zip(facts) {
+        let to = Identity {
+            name: member.name.clone(),
+            hostname: facts.as_ref().map_or(&host.name, |facts| &facts.hostname).clone(),
+            address: member.address.clone(),
+            addresses: facts.as_ref().map(|facts| facts.addresses.clone()).unwrap_or_default(),
+        };
+        let mut translation = Translation { from: template.identity.clone(), to, dns: BTreeMap::new() };
+        translation.dns = template.dns_names(&translation, host, &peers).await;
+        translations.push(translation);
+    }
+    translations
+}
+
+/// Adjusts the facts of `host` to the time after its member was removed. Anything that the removal does not stop or
+/// move aside must still fail its check.
+pub(super) fn assume_removed(
+    host: &mut HostSummary,
+    surveyed: &mut SurveyedHost,
+    leaving: &[&ClusterMember],
+    params: &InstallParams,
+) {
+    let leaving_member =
+        leaving.iter().find(|member| member.host.as_ref().is_some_and(|member_host| member_host.id == host.id));
+    let Some(member) = leaving_member else { return };
+    host.cluster = None;
+    if let Some(record) = member.retirable_record() {
+        let same_directory = record.data_dir.trim_end_matches('/') == surveyed.blueprint.footprint.data_dir;
+        surveyed.assume_retired([params.client_port, params.peer_port], same_directory);
+    }
+}
+
+/// Refuses a name or an address that a remaining member has.
+pub(super) fn check_names_are_free(
+    context: &PlanningContext,
+    members: &[InstallMember],
+    without: &[MemberId],
+) -> Result<(), PlanError> {
+    let errors = check_new_members(members, "");
+    if !errors.is_empty() {
+        return Err(PlanError::Invalid(errors));
+    }
+    for (i, member) in members.iter().enumerate() {
+        if context.remaining(without).any(|existing| existing.name() == member.name) {
+            return Err(PlanError::field(format!("members.{i}.name"), format!("{} is already a member", member.name)));
+        }
+        if let Some(existing) =
+            context.remaining(without).find(|existing| url_address(&existing.member_ref().peer_url) == member.address)
+        {
+            let message = format!("{} already uses this address", existing.name());
+            return Err(PlanError::field(format!("members.{i}.address"), message));
+        }
+    }
+    Ok(())
+}
+
+/// Tests the peer port between each new member and each remaining member, in both directions.
+async fn peer_port_checks(context: &PlanningContext, joining: &JoinPlan) -> Vec<Check> {
+    let remaining: Vec<(String, &ClusterMember)> =
+        context.remaining(&joining.leaving_ids).map(|existing| (existing.name(), existing)).collect();
+    let (mut old, mut new) = (Vec::new(), Vec::new());
+    for (name, existing) in &remaining {
+        let Ok((address, port)) = split_url(&existing.member_ref().peer_url) else { continue };
+        old.push((PeerEndpoint { name, connection: existing.connection.as_ref(), address }, port));
+    }
+    for ((host, surveyed), member) in joining.hosts.iter().zip(&joining.survey.hosts).zip(&joining.params.members) {
+        let end = PeerEndpoint {
+            name: &host.name,
+            connection: surveyed.connection.as_ref(),
+            address: member.address.clone(),
+        };
+        new.push((end, joining.params.peer_port));
+    }
+    let mut probes = Vec::new();
+    for (sources, targets) in [(&new, &old), (&old, &new)] {
+        for (from, _) in sources {
+            probes.push(provision::peer_port_checks(from, targets.iter().map(|(end, port)| (end, *port)).collect()));
+        }
+    }
+    join_all(probes).await.concat()
+}
+
+/// The certificates that the new host already has, as after a failure of its own member.
+async fn present_certificates(template: &Template, new: &NewMember, surveyed: &SurveyedHost) -> TlsFiles {
+    let Some(host) = surveyed.connection.as_ref().filter(|_| !template.tls.pairs.is_empty()) else {
+        return TlsFiles::default();
+    };
+    let mut files = TlsFiles::read(host, &new.config).await.unwrap_or_default();
+    files.pairs.retain(|pair| surveyed.ownership.contains_key(&pair.key));
+    files
+}
+
+/// The parts of the template that new members cannot copy.
+pub(super) fn template_checks(template: &Template) -> Vec<Check> {
+    let mut checks = Vec::new();
+    let mut add = |name: &str, verdict, message: String, advice: &str| {
+        checks.push(Check::new(name, &template.identity.name, verdict, message, advice));
+    };
+    if is_local_url(&template.peer_url) {
+        let message = format!("other hosts cannot reach the peer URL {}", template.peer_url);
+        add("peer_url", Verdict::Fail, message, "Change this member's peer URL first");
+    }
+    if let Some(dir) = template.config.get("wal-dir") {
+        let message =
+            format!("existing members store the WAL in {dir}, but new members store it in the data directory");
+        let advice = "To use a dedicated WAL disk, stop the new member afterwards, move member/wal to that disk, and set \
+             wal-dir";
+        add("wal_dir", Verdict::Warn, message, advice);
+    }
+    let private = template.config.private_variables();
+    if !private.is_empty() {
+        let message = format!("variables that may contain secrets are not copied: {}", private.join(", "));
+        add("settings", Verdict::Warn, message, "If the new members need them, add them manually");
+    }
+    checks
+}
+
+fn member_checks(template: &Template, new: &NewMember, surveyed: &SurveyedHost) -> Vec<Check> {
+    let mut checks = new.certificates.checks.clone();
+    let Ok(facts) = &surveyed.facts else { return checks };
+    let Translation { to, dns, .. } = &new.translation;
+    let mut add = |name: &str, verdict, message: String, advice: &str| {
+        checks.push(Check::new(name, &to.name, verdict, message, advice));
+    };
+    if template.advertised_names().iter().any(|name| !dns.contains_key(name)) {
+        let message =
+            format!("will advertise its IP address, because the members cannot resolve {} to it", to.hostname);
+        add(
+            "host_name",
+            Verdict::Warn,
+            message,
+            "To advertise a name, add the host to DNS or to the members' /etc/hosts",
+        );
+    }
+    if template.packaged && new.unit == UnitSource::Local && !facts.etcd.packaged {
+        let message = "the members use the etcd package, but this host gets the binaries and a copy of the unit".into();
+        let advice = "To use the package, refresh the host's package lists so that they offer this version";
+        add("package", Verdict::Warn, message, advice);
+    }
+    for path in template.required_files().iter().filter(|path| !surveyed.ownership.contains_key(*path)) {
+        let advice = "The console does not copy token signing keys or revocation lists. Copy the file to this host";
+        add("required_file", Verdict::Fail, format!("{path} not found"), advice);
+    }
+    checks
+}
+
+impl JoinPlan {
+    /// A result with no new members and a failed check.
+    fn without_template(mut self, reason: &str) -> Self {
+        let message = format!("cannot copy the configuration of an existing member: {reason}");
+        let advice = "At least one member must run as a systemd unit on a registered, reachable host";
+        self.checks.push(Check::new("settings", "", Verdict::Fail, message, advice));
+        Self { new_members: Vec::new(), survey: Survey::default(), ..self }
+    }
+}

@@ -1,0 +1,391 @@
+//! Looking at a cluster and its hosts before a plan. Invariant: a host that is not reached, or a cluster that confirms no
+//! members, becomes a check with its reason, never an error of the whole.
+
+use crate::{
+    config::{MemberConfig, ReadError},
+    context::Planner,
+    effect::{ClusterTarget, LaneLocation, MemberRef, MemberTarget},
+    error::PlanError,
+    membership::{alarms, host_of},
+    observe::Observation,
+    plan::Plan,
+    provision::login,
+};
+use futures::future::join_all;
+use quorate_domain::{
+    ClusterId, HostId, MemberId,
+    cluster::{ClusterMemberRecord, ClusterRecord, Layout, MemberRole, client_url},
+    host::HostSummary,
+    names::split_url,
+    operation::OperationKind,
+    plan::{Check, Verdict},
+    quorum::{MemberState, MembershipChange, Roster},
+    version::Version,
+};
+use quorate_etcd::{ListedMember, MemberList};
+use quorate_remote::Host;
+use quorate_store::StoreError;
+use serde_json::Value;
+use std::sync::Arc;
+
+/// A cluster as it is found when a plan is made.
+pub(crate) struct PlanningContext {
+    /// What the console keeps.
+    pub record: ClusterRecord,
+    /// The confirmed members, with what is known of each.
+    pub members: Vec<ClusterMember>,
+    /// Votes, health, leader.
+    pub roster: Roster,
+    /// What the cluster says, or why it says nothing.
+    pub observation: Result<Observation, String>,
+    /// Members that the console expected and that are in the cluster no more.
+    pub(super) removed_externally: Vec<String>,
+}
+
+/// One confirmed member.
+pub(crate) struct ClusterMember {
+    /// As listed.
+    pub listed: ListedMember,
+    /// Its vote and health.
+    pub state: MemberState,
+    /// Where the console expects it.
+    pub record: Option<ClusterMemberRecord>,
+    /// Its host.
+    pub host: Option<HostSummary>,
+    /// Whether its host was reached, or why not.
+    pub host_access: Result<(), String>,
+    /// The connection to its host.
+    pub connection: Option<Arc<Host>>,
+    /// Its configuration, or why it could not be read.
+    pub config: Result<MemberConfig, String>,
+}
+
+impl ClusterMember {
+    /// Its name; the recorded one while it has not started.
+    pub fn name(&self) -> String {
+        match (&self.record, self.listed.name.as_str()) {
+            (Some(record), "") => record.name.clone(),
+            (None, "") => self.listed.id.to_string(),
+            (_, name) => name.to_owned(),
+        }
+    }
+
+    /// As plans name it.
+    pub fn member_ref(&self) -> MemberRef {
+        MemberRef {
+            name: self.name(),
+            id: Some(self.listed.id),
+            peer_url: self.listed.peer_urls.first().cloned().unwrap_or_default(),
+            client_url: self.client_url(),
+        }
+    }
+
+    /// How etcd lies on its host.
+    pub fn layout(&self) -> Layout {
+        self.record.as_ref().map_or_else(Layout::default, |r| r.layout.clone())
+    }
+
+    fn client_url(&self) -> String {
+        let recorded = self.record.as_ref().map(|r| r.client_url.clone());
+        self.listed.client_urls.first().cloned().or(recorded).unwrap_or_default()
+    }
+
+    /// The URL at which other machines reach it. The advertised one can be loopback or `0.0.0.0`.
+    pub fn usable_client_url(&self) -> String {
+        let recorded = self.record.as_ref().map(|record| record.client_url.as_str());
+        client_url(&self.listed.client_urls, &self.listed.peer_urls, recorded).unwrap_or_else(|| self.client_url())
+    }
+
+    /// None of one that nobody expected and that has not started: it does not tell yet where it serves.
+    fn target(&self) -> Option<MemberTarget> {
+        let (MemberRef { name, peer_url, .. }, client_url) = (self.member_ref(), self.usable_client_url());
+        let host = self.record.as_ref().and_then(|record| record.host.clone());
+        let has_address = self.record.is_some() || !client_url.is_empty();
+        has_address.then_some(MemberTarget { name, host, client_url, peer_url, loopback: false })
+    }
+
+    /// Where work on its host is done, if it can be.
+    pub fn location(&self) -> Option<LaneLocation> {
+        self.host_access.as_ref().ok()?;
+        self.host.as_ref().map(LaneLocation::for_host)
+    }
+
+    /// Its record, where its etcd is stopped and its data set aside as soon as it has left.
+    pub fn retirable_record(&self) -> Option<&ClusterMemberRecord> {
+        self.location()?;
+        self.record.as_ref().filter(|record| record.check_can_retire().is_ok())
+    }
+}
+
+impl PlanningContext {
+    /// Looks at the cluster and the hosts of its members.
+    ///
+    /// # Errors
+    /// No such cluster, or the store failed.
+    pub async fn inspect(planner: &Planner, id: &ClusterId) -> Result<Self, PlanError> {
+        let record = load_record(planner, id).await?;
+        let expected = ClusterTarget::from(&record);
+        let observation = planner.observe(&expected).await;
+        let list = observation
+            .as_ref()
+            .map_or(MemberList { cluster_id: 0, members: Vec::new() }, |observation| observation.list.clone());
+        let roster = observation.as_ref().map_or_else(
+            |_| Roster { members: Vec::new(), leader: None, add_requires_all_voters: false },
+            |observation| observation.roster.clone(),
+        );
+        let hosts = join_all(record.members.iter().map(|member| planner.host_of(member))).await;
+        let hosts = hosts.into_iter().collect::<Result<Vec<_>, StoreError>>()?;
+        let members = join_all(list.members.iter().zip(&roster.members).map(|(listed, state)| {
+            let (record, host) = find_record(&record, &hosts, listed).unzip();
+            inspect_member(planner, listed.clone(), state.clone(), record.cloned(), host.flatten().cloned())
+        }))
+        .await;
+        let is_listed = |m: &ClusterMemberRecord| members.iter().any(|s| s.record.as_ref().is_some_and(|r| r == m));
+        let removed_externally =
+            record.members.iter().filter(|m| observation.is_ok() && !is_listed(m)).map(|m| m.name.clone()).collect();
+        Ok(Self { record, members, roster, observation, removed_externally })
+    }
+
+    /// The members but those of `without`.
+    pub fn remaining(&self, without: &[MemberId]) -> impl Iterator<Item = &ClusterMember> {
+        self.members.iter().filter(move |member| !without.contains(&member.listed.id))
+    }
+
+    /// Some members in the order in which they are restarted: the leader last, so that it hands over once.
+    pub fn leader_last(&self, chosen: impl Fn(&ClusterMember) -> bool) -> Vec<&ClusterMember> {
+        let mut members: Vec<&ClusterMember> = self.members.iter().filter(|member| chosen(member)).collect();
+        members.sort_by_key(|member| (Some(member.listed.id) == self.roster.leader, member.name()));
+        members
+    }
+
+    /// The members that the console can get to.
+    pub fn target(&self) -> ClusterTarget {
+        self.target_without(&[])
+    }
+
+    /// The same but those of `without`.
+    pub fn target_without(&self, without: &[MemberId]) -> ClusterTarget {
+        let members = self.remaining(without).filter_map(ClusterMember::target).collect();
+        ClusterTarget { members, ..ClusterTarget::from(&self.record) }
+    }
+
+    /// The members as the console expects them once `without` have left; those that are gone already are not among them.
+    pub fn records_without(&self, without: &[MemberId]) -> Vec<ClusterMemberRecord> {
+        let recorded = self.remaining(without).filter_map(|member| {
+            let (MemberTarget { name, client_url, peer_url, .. }, record) = (member.target()?, member.record.clone()?);
+            let position = self.record.members.iter().position(|m| *m == record);
+            Some((position, ClusterMemberRecord { name, client_url, peer_url, ..record }))
+        });
+        let mut records: Vec<(Option<usize>, ClusterMemberRecord)> = recorded.collect();
+        // In the order that people know.
+        records.sort_by_key(|(position, _)| *position);
+        records.into_iter().map(|(_, record)| record).collect()
+    }
+
+    /// The seat of a member.
+    ///
+    /// # Errors
+    /// It is not in the cluster; at `field`. None when the cluster confirms no members at all, which a check says.
+    pub fn find_member(&self, field: &str, id: MemberId) -> Result<Option<&ClusterMember>, PlanError> {
+        if self.observation.is_err() {
+            return Ok(None);
+        }
+        let matching = self.members.iter().find(|member| member.listed.id == id);
+        matching
+            .map(Some)
+            .ok_or_else(|| PlanError::field(field, format!("Member {id} not found in {}", self.record.name)))
+    }
+
+    /// How many vote.
+    pub fn voter_count(&self) -> usize {
+        self.roster.members.iter().filter(|m| m.role == MemberRole::Voter).count()
+    }
+
+    /// Names of the members that are not healthy.
+    pub fn down_names(&self) -> Vec<String> {
+        self.members.iter().filter(|member| !member.state.healthy).map(ClusterMember::name).collect()
+    }
+
+    /// Names of the learners.
+    pub fn learner_names(&self) -> Vec<String> {
+        let learner = |member: &&ClusterMember| member.state.role == MemberRole::Learner;
+        self.members.iter().filter(learner).map(ClusterMember::name).collect()
+    }
+
+    /// The version that the cluster runs: the leader's.
+    pub fn version(&self) -> Version {
+        let running = self.observation.as_ref().ok().and_then(Observation::leader_status);
+        running.and_then(|s| s.status.version.parse().ok()).unwrap_or(self.record.version)
+    }
+
+    /// The ports that most of its members use: client, peer.
+    pub fn ports(&self) -> (u16, u16) {
+        let most_common = |url: fn(&ClusterMemberRecord) -> &String, default: u16| {
+            let members = self.record.members.iter();
+            let ports: Vec<u16> = members.filter_map(|m| Some(split_url(url(m)).ok()?.1)).collect();
+            let count = |port: u16| ports.iter().filter(|p| **p == port).count();
+            // Of two that are as common the first one's.
+            ports.iter().rev().max_by_key(|port| count(**port)).copied().unwrap_or(default)
+        };
+        (most_common(|m| &m.client_url, 2379), most_common(|m| &m.peer_url, 2380))
+    }
+
+    /// What must hold before any change: the members are confirmed and agree, and no alarm is raised.
+    pub fn checks(&self) -> Vec<Check> {
+        let check = |name: &str, verdict, message: String, advice: &str| Check::new(name, "", verdict, message, advice);
+        let observation = match &self.observation {
+            Ok(observation) => observation,
+            Err(reason) => {
+                let advice = "etcd rejects changes without quorum. Bring members back online first";
+                return vec![check("members_confirmed", Verdict::Fail, reason.clone(), advice)];
+            }
+        };
+        let tolerance = self.roster.tolerance();
+        let names: Vec<String> = self.members.iter().map(ClusterMember::name).collect();
+        let mut checks = vec![check(
+            "members_confirmed",
+            Verdict::Pass,
+            format!(
+                "member list confirmed by a quorum: {}; {} of {} voting members healthy",
+                names.join(", "),
+                tolerance.healthy,
+                tolerance.voters
+            ),
+            "",
+        )];
+        checks.push(alarms::check(observation));
+        let version = self.version();
+        if version < Version::OLDEST_MANAGED {
+            let message = format!("etcd {version}: membership changes require {} or later", Version::OLDEST_MANAGED);
+            checks.push(check(
+                "version",
+                Verdict::Fail,
+                message,
+                "Upgrade the cluster first. Until then, the console only monitors it",
+            ));
+        }
+        if !self.removed_externally.is_empty() {
+            let message = format!("removed outside the console: {}", self.removed_externally.join(", "));
+            checks.push(check(
+                "expected_members",
+                Verdict::Warn,
+                message,
+                "The console follows the cluster's member list",
+            ));
+        }
+        let added_externally: Vec<String> =
+            self.members.iter().filter(|s| s.record.is_none()).map(ClusterMember::name).collect();
+        if !added_externally.is_empty() {
+            let message = format!("added outside the console: {}", added_externally.join(", "));
+            let advice = "The member's host is not registered, so its configuration is not updated";
+            checks.push(check("expected_members", Verdict::Warn, message, advice));
+        }
+        checks
+    }
+
+    /// What the rules say to a change of the members as they are, as a check.
+    pub fn quorum_check(&self, subject: &str, change: &MembershipChange, advice: &str) -> Check {
+        quorum_check(&self.roster, subject, change, advice)
+    }
+
+    /// A plan about this cluster with no steps yet.
+    pub fn plan(&self, kind: OperationKind, title: String, params: Value) -> Plan {
+        Plan {
+            kind: kind.name().into(),
+            kind_version: kind.traits().version,
+            title,
+            params,
+            cluster: Some(self.record.id.clone()),
+            cluster_name: self.record.name.clone(),
+            hosts: Vec::new(),
+            steps: Vec::new(),
+            checks: self.checks(),
+            warnings: Vec::new(),
+            notes: Vec::new(),
+            point_of_no_return: None,
+            expected_seconds: 5,
+            class: kind.traits().class,
+            confirm: None,
+            logins: self.logins(),
+        }
+    }
+
+    /// How a person's ssh gets to the members' hosts; those that are up first, because etcdctl runs on the first.
+    fn logins(&self) -> Vec<(HostId, crate::plan::Login)> {
+        let mut members: Vec<&ClusterMember> = self.members.iter().filter(|member| member.host.is_some()).collect();
+        members.sort_by_key(|member| !(member.state.healthy && member.host_access.is_ok()));
+        members.iter().filter_map(|member| member.host.as_ref()).map(login).collect()
+    }
+}
+
+/// What the rules say to a change of `roster`, as a check.
+pub(crate) fn quorum_check(roster: &Roster, subject: &str, change: &MembershipChange, advice: &str) -> Check {
+    let evaluation = roster.evaluate(change);
+    let restart = matches!(change, MembershipChange::Restart(_));
+    let (verdict, advice) = match (&evaluation.refused, evaluation.loses_fault_tolerance()) {
+        (Some(_), _) => (Verdict::Fail, advice),
+        (None, true) if restart => (Verdict::Warn, "During the restart, one more member failure causes quorum loss"),
+        (None, true) => (
+            Verdict::Warn,
+            "After this change, one member failure causes quorum loss. Add a member first or soon afterwards",
+        ),
+        (None, false) => (Verdict::Pass, ""),
+    };
+    let message = if restart { evaluation.restart_summary() } else { evaluation.summary() };
+    Check::new("quorum", subject, verdict, evaluation.refused.unwrap_or(message), advice)
+}
+
+/// What the console keeps of a cluster.
+///
+/// # Errors
+/// No such cluster, at the field `cluster`; or the store failed.
+pub(crate) async fn load_record(planner: &Planner, id: &ClusterId) -> Result<ClusterRecord, PlanError> {
+    let record = planner.inventory.cluster(id).await?;
+    record.ok_or_else(|| PlanError::field("cluster", format!("Cluster {id} not found")))
+}
+
+/// Where the console expects a listed member, and the host there; `hosts` are those of `record`'s members. By its peer URL, or else by
+/// its name, but not on a host that has none of its addresses: somebody gave the name to a member on another machine then, and what
+/// runs on the old one is none of this cluster's.
+fn find_record<'r>(
+    record: &'r ClusterRecord,
+    hosts: &'r [Option<HostSummary>],
+    listed: &ListedMember,
+) -> Option<(&'r ClusterMemberRecord, Option<&'r HostSummary>)> {
+    let candidates = || record.members.iter().zip(hosts.iter().map(Option::as_ref));
+    let urls: Vec<String> = listed.peer_urls.iter().chain(&listed.client_urls).cloned().collect();
+    let runs_on = |host: &HostSummary| host_of(std::slice::from_ref(host), &urls).is_some();
+    let by_url = candidates().find(|(member, _)| listed.peer_urls.contains(&member.peer_url));
+    by_url.or_else(|| candidates().find(|(member, host)| member.name == listed.name && host.is_none_or(runs_on)))
+}
+
+async fn inspect_member(
+    planner: &Planner,
+    listed: ListedMember,
+    state: MemberState,
+    record: Option<ClusterMemberRecord>,
+    host: Option<HostSummary>,
+) -> ClusterMember {
+    let layout = record.as_ref().map_or_else(Layout::default, |record| record.layout.clone());
+    let inspection = async {
+        let host = host.as_ref().ok_or("host not registered")?;
+        let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
+        let config = match layout.check_controllable() {
+            Ok(()) => match MemberConfig::try_read(&connection, &layout.unit).await {
+                Ok(config) => Ok(config),
+                Err(ReadError::Files(reason)) => Err(reason),
+                Err(ReadError::Host(error)) => return Err(error.to_string()),
+            },
+            Err(reason) => Err(reason),
+        };
+        Ok::<_, String>((connection, config))
+    };
+    let (host_access, connection, config) = match inspection.await {
+        Ok((connection, config)) => (layout.check_controllable(), Some(connection), config),
+        Err(reason) => (Err(reason.clone()), None, Err(reason)),
+    };
+    ClusterMember { listed, state, record, host, host_access, connection, config }
+}
+
+#[cfg(test)]
+mod tests;

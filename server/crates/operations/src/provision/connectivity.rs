@@ -1,0 +1,209 @@
+//! Whether the members of an install reach each other, and the console them in the way that was chosen. Invariant:
+//! connections are opened and closed, nothing is sent; whether something listens already changes no verdict, so that a
+//! look at the review and one at the start say the same.
+
+use crate::{context::Planner, route};
+use futures::future::join_all;
+use quorate_domain::{
+    cluster::ConnectionMode,
+    host::{HostSummary, PortReachability},
+    install::InstallParams,
+    plan::{Check, Verdict},
+    preflight,
+};
+use quorate_remote::{Host, firewall, ports};
+use std::{io, path::Path, sync::Arc, time::Duration};
+use tokio::{
+    io::AsyncReadExt,
+    net::{TcpStream, UnixStream},
+    time::{sleep, timeout},
+};
+
+/// One end of a connection between members.
+pub(crate) struct PeerEndpoint<'a> {
+    /// The name in checks.
+    pub name: &'a str,
+    /// The SSH connection to its host, if there is one.
+    pub connection: Option<&'a Arc<Host>>,
+    /// The address that peers connect to.
+    pub address: String,
+}
+
+/// As long as `remote::ports` gives a host for the same.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long ssh may take to set up the tunnel; a host that falls silent is given up by ssh itself before.
+const TUNNEL_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a refusal may take through SSH; one that has not come by then will not, because something listens.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// ssh's reason is noted while the connection is closed: not before this (what stands there is of an earlier one), and
+/// soon after.
+const ERROR_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const ERROR_POLLS: u32 = 20;
+
+/// Tests the peer port of every pair, and every client port from the console. A host without a connection is skipped,
+/// because another check reports it.
+pub(super) async fn probe(planner: &Planner, params: &InstallParams, endpoints: &[PeerEndpoint<'_>]) -> Vec<Check> {
+    let mut pairs = Vec::new();
+    let mut clients = Vec::new();
+    for from in endpoints {
+        let others = endpoints.iter().filter(|to| to.name != from.name);
+        pairs.push(peer_port_checks(from, others.map(|to| (to, params.peer_port)).collect()));
+        let port = (from.address.as_str(), params.client_port);
+        clients.extend(from.connection.map(|host| probe_client_port(params.reach, from.name, host, port)));
+    }
+    let (pairs, clients) = tokio::join!(join_all(pairs), join_all(clients));
+    for (host, check) in endpoints.iter().filter_map(|endpoint| endpoint.connection).zip(&clients) {
+        disconnect_if_refused(planner, params.reach, host, check).await;
+    }
+    pairs.into_iter().flatten().chain(clients).collect()
+}
+
+/// Tests the connections from one member to the peer ports of others.
+pub(crate) async fn peer_port_checks(from: &PeerEndpoint<'_>, to: Vec<(&PeerEndpoint<'_>, u16)>) -> Vec<Check> {
+    let Some(host) = from.connection else { return Vec::new() };
+    let targets: Vec<(String, u16)> = to.iter().map(|(endpoint, port)| (endpoint.address.clone(), *port)).collect();
+    // A probe that cannot run counts as no answer.
+    let results =
+        ports::probe(host, &targets).await.unwrap_or_else(|_| vec![PortReachability::Filtered; targets.len()]);
+    let mut checks = Vec::new();
+    for ((endpoint, port), result) in to.into_iter().zip(results) {
+        let check = preflight::port_check(from.name, endpoint.name, port, result);
+        checks.push(firewall::advise(check, endpoint.connection.map(Arc::as_ref), &endpoint.address, port).await);
+    }
+    checks
+}
+
+/// The verdict on the console's way to the client port of one member on `host`.
+pub(crate) async fn check_client_port(
+    planner: &Planner,
+    connection_mode: ConnectionMode,
+    host: &HostSummary,
+    connection: &Arc<Host>,
+    (address, port): (&str, u16),
+) -> Check {
+    // The console tunnels to a name that only the hosts can resolve.
+    let connection_mode = if route::resolves(address).await { connection_mode } else { ConnectionMode::Ssh };
+    let address = match connection_mode {
+        ConnectionMode::Direct => address.to_owned(),
+        ConnectionMode::Ssh => route::tunnel_destination(connection, address).await,
+    };
+    let check = probe_client_port(connection_mode, &host.name, connection, (&address, port)).await;
+    disconnect_if_refused(planner, connection_mode, connection, &check).await;
+    check
+}
+
+/// sshd applies a corrected configuration only to new connections, and the next review must see it.
+async fn disconnect_if_refused(planner: &Planner, connection_mode: ConnectionMode, host: &Host, check: &Check) {
+    if connection_mode == ConnectionMode::Ssh && check.verdict != Verdict::Pass {
+        planner.hosts.remove(host.id()).await;
+    }
+}
+
+async fn probe_client_port(
+    connection_mode: ConnectionMode,
+    name: &str,
+    host: &Arc<Host>,
+    (address, port): (&str, u16),
+) -> Check {
+    match connection_mode {
+        ConnectionMode::Direct => {
+            let check = preflight::client_port_check(name, address, port, connect(address, port).await);
+            firewall::advise(check, Some(host.as_ref()), address, port).await
+        }
+        ConnectionMode::Ssh => {
+            preflight::forwarding_check(name, port, forwarding_error(host, address, port).await.as_deref())
+        }
+    }
+}
+
+async fn connect(address: &str, port: u16) -> PortReachability {
+    match timeout(CONNECT_TIMEOUT, TcpStream::connect((address, port))).await {
+        Ok(Ok(_)) => PortReachability::Open,
+        Ok(Err(error)) => classify_error(error.kind()),
+        Err(_) => PortReachability::Filtered,
+    }
+}
+
+fn classify_error(error: io::ErrorKind) -> PortReachability {
+    match error {
+        io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset => PortReachability::Refused,
+        io::ErrorKind::TimedOut => PortReachability::Filtered,
+        _ => PortReachability::NoRoute,
+    }
+}
+
+/// Why sshd would not carry a connection to the member's client port; none when it would, whether or not something
+/// listens there by now.
+async fn forwarding_error(host: &Arc<Host>, address: &str, port: u16) -> Option<String> {
+    let path = match timeout(TUNNEL_TIMEOUT, host.tunnel(address, port)).await {
+        Ok(Ok(path)) => path,
+        Ok(Err(error)) => return Some(error.to_string()),
+        Err(_) => return Some(format!("timed out after {} s", TUNNEL_TIMEOUT.as_secs())),
+    };
+    match timeout(REFUSAL_TIMEOUT, wait_for_close(&path)).await {
+        // Nothing closed it: it leads somewhere.
+        Err(_) => None,
+        Ok(Err(error)) => Some(format!("cannot connect to the local end of the SSH tunnel: {error}")),
+        Ok(Ok(())) => sshd_refusal(&tunnel_error(host, address, port).await),
+    }
+}
+
+/// What was said of the connection that was just closed; empty if nothing was.
+async fn tunnel_error(host: &Host, address: &str, port: u16) -> String {
+    for _ in 0..ERROR_POLLS {
+        sleep(ERROR_POLL_INTERVAL).await;
+        if let Some(message) = host.tunnel_problem(address, port) {
+            return message;
+        }
+    }
+    String::new()
+}
+
+/// Connects to the tunnel and returns once the far side has closed the connection, or has said something.
+async fn wait_for_close(tunnel: &Path) -> io::Result<()> {
+    let mut stream = UnixStream::connect(tunnel).await?;
+    match stream.read(&mut [0; 1]).await {
+        Err(error) if error.kind() != io::ErrorKind::ConnectionReset => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// What ssh said of a connection that was closed (`channel 2: open failed: administratively prohibited: open failed`):
+/// a refusal of the port behind sshd is none of sshd's own.
+fn sshd_refusal(message: &str) -> Option<String> {
+    let from_sshd = message.contains("open failed") && !message.contains("Connection refused");
+    from_sshd.then(|| {
+        message
+            .split_once("open failed: ")
+            .map_or(message, |(_, reason)| reason)
+            .trim_end_matches(": open failed")
+            .to_owned()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::net::TcpListener;
+
+    #[test]
+    fn refused_destination_port_is_not_an_sshd_refusal() {
+        let prohibited = "lab1: 10.0.0.1:2379: channel 2: open failed: administratively prohibited: open failed";
+        assert_eq!(sshd_refusal(prohibited).as_deref(), Some("administratively prohibited"));
+        let port_refused = "lab1: 10.0.0.1:2379: channel 2: open failed: connect failed: Connection refused";
+        assert_eq!(sshd_refusal(port_refused), None);
+        let no_route = "lab1: 10.0.0.1:2379: channel 2: open failed: connect failed: No route to host";
+        assert_eq!(sshd_refusal(no_route).as_deref(), Some("connect failed: No route to host"));
+        assert_eq!((sshd_refusal("lab1: 10.0.0.1:2379: closed without an answer"), sshd_refusal("")), (None, None));
+    }
+
+    #[tokio::test]
+    async fn distinguishes_open_and_refused_ports() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
+        let port = listener.local_addr().expect("address").port();
+        assert_eq!(connect("127.0.0.1", port).await, PortReachability::Open);
+        drop(listener);
+        assert_eq!(connect("127.0.0.1", port).await, PortReachability::Refused);
+        assert_eq!(classify_error(io::ErrorKind::HostUnreachable), PortReachability::NoRoute);
+    }
+}

@@ -1,0 +1,47 @@
+//! The runbook of an operation that was begun. Invariant: what is done is never offered to be done again, also where this console
+//! cannot read the plan.
+
+use super::render_remaining;
+use crate::{engine::runnable_plan, shell::quote};
+use quorate_domain::operation::Progress;
+use quorate_store::OperationRow;
+
+/// What is left to do of an operation; `whole` is the runbook of all of its plan, as it was reviewed.
+pub fn remaining_runbook(row: &OperationRow, progress: &Progress, full_runbook: &str) -> String {
+    match runnable_plan(row) {
+        Ok(plan) => render_remaining(&plan, progress),
+        Err(_) => blocked_runbook(progress, full_runbook),
+    }
+}
+
+/// Another console wrote the script, and this one cannot tell its steps apart: a person has to, before it runs.
+fn blocked_runbook(progress: &Progress, full_runbook: &str) -> String {
+    let total = progress.steps.len();
+    let done = progress.next_step().unwrap_or(total);
+    if done == 0 {
+        return full_runbook.to_owned();
+    }
+    let message = format!(
+        "The first {done} of {total} steps are done. Delete those steps and this line from the script before you \
+         run it"
+    );
+    format!("echo {} >&2; exit 1\n{full_runbook}", quote(&message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::operation::StepState;
+
+    #[test]
+    fn runbook_of_an_unreadable_plan_exits_if_a_step_is_done() {
+        let mut progress = Progress::new(2);
+        let full_runbook = "#!/bin/bash\necho ran\n";
+        assert_eq!(blocked_runbook(&progress, full_runbook), full_runbook);
+        progress.steps[0] = StepState::Done;
+        let script = blocked_runbook(&progress, full_runbook);
+        let output = std::process::Command::new("bash").args(["-c", &script]).output().expect("bash runs");
+        assert!(!output.status.success() && output.stdout.is_empty(), "{script}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("The first 1 of 2 steps are done"), "{script}");
+    }
+}

@@ -1,0 +1,317 @@
+//! A console that is an engine and little else, over real hosts. Invariant: what it knows outlives it, so that one that was cut
+//! down in the middle of a step is followed by one that knows no more than its log.
+
+use super::inventory::{FakeInventory, locked};
+use quorate_domain::{
+    ClusterId, HostId, OperationId, SnapshotId, VaultId,
+    cluster::ClusterRecord,
+    host::{Elevation, HostSummary},
+    host_task::HostTask,
+    json_u64::JsonU64,
+    operation::{LogEntry, OperationAction, OperationState, OutputLine, Progress, StepState},
+    snapshots::{ContentSummary, Snapshot},
+    version::Version,
+};
+use quorate_operations::{Engine, EngineEvents, Inventory, Planner, effect::ClusterTarget};
+use quorate_remote::{ConsoleKey, HostPool, Login, Target};
+use quorate_store::{MasterKey, Store};
+use quorate_testkit::{
+    lab::{Lab, LabHost, logins},
+    until::until,
+};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use std::{sync::Arc, time::Duration};
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+
+/// A restore takes seconds; a loaded machine may take much longer.
+pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(180);
+
+impl FakeInventory {
+    /// The cluster as it is kept.
+    pub fn record(&self) -> ClusterRecord {
+        locked(&self.cluster).clone().expect("a cluster")
+    }
+
+    /// From now on this is what the snapshot is said to have.
+    pub fn set_snapshot_content(&self, content: ContentSummary) {
+        let mut stored = locked(&self.snapshot);
+        let (snapshot, _) = stored.as_mut().expect("a snapshot");
+        snapshot.content = Some(content);
+    }
+
+    /// Lets members be gone through, or not.
+    pub fn allow_content_checks(&self, allowed: bool) {
+        self.blocked.send_replace(!allowed);
+    }
+
+    /// What is left to be done on hosts.
+    pub fn tasks(&self) -> Vec<HostTask> {
+        locked(&self.tasks).clone()
+    }
+}
+
+struct IgnoreEvents;
+
+impl EngineEvents for IgnoreEvents {
+    fn progress_changed(&self, _operation: &OperationId, _entry: Option<&LogEntry>, _progress: &Progress) {}
+    fn output(&self, _operation: &OperationId, _lines: &[OutputLine]) {}
+}
+
+/// A running console, with a runtime of its own that can be cut down.
+struct Console {
+    runtime: Runtime,
+    engine: Engine,
+}
+
+/// Hosts, what is known of them, and a console.
+pub struct LabFixture {
+    pub lab: Lab,
+    pub inventory: Arc<FakeInventory>,
+    store: Store,
+    key: ConsoleKey,
+    console: Option<Console>,
+    launch_count: u32,
+    dir: TempDir,
+}
+
+impl LabFixture {
+    /// `hosts` fresh hosts, of which the first `members` carry the cluster `demo`.
+    pub async fn new(hosts: usize, members: usize) -> Self {
+        Self::with_host_script(hosts, members, "true").await
+    }
+
+    /// The same on hosts that `script` changed before.
+    pub async fn with_host_script(hosts: usize, members: usize, script: &str) -> Self {
+        let lab = Lab::lease(hosts).await;
+        for host in lab.hosts() {
+            lab.exec(host, script).await;
+        }
+        let key = ConsoleKey::generate("quorate test").expect("a key");
+        lab.authorize(&key.public_line()).await;
+        // A short path: sockets of ssh lie below it.
+        let dir = tempfile::Builder::new().prefix("q").tempdir_in("/tmp").expect("a directory");
+        let master = MasterKey::load_or_create(dir.path(), None).expect("a key");
+        let store = Store::open(dir.path(), master).await.expect("a store");
+        let hosts: Vec<_> = lab.hosts().iter().map(|host| host_entry(&lab, host)).collect();
+        let mut tx = store.begin().await.expect("begins");
+        for (host, _) in &hosts {
+            tx.insert_host(host).await.expect("a host");
+        }
+        tx.commit().await.expect("commits");
+        let inventory = Arc::new(FakeInventory {
+            hosts,
+            mirror: lab.mirror(),
+            dir: dir.path().to_owned(),
+            ..FakeInventory::default()
+        });
+        let mut fixture = Self { lab, inventory, store, key, console: None, launch_count: 0, dir };
+        fixture.launch().await;
+        let operation = fixture.start("install_cluster", fixture.install_params("demo", 0..members)).await;
+        fixture.wait_for_state(&operation, OperationState::Done).await;
+        fixture
+    }
+
+    /// Parameters of an install of some of the hosts.
+    pub fn install_params(&self, name: &str, hosts: std::ops::Range<usize>) -> Value {
+        let member = |(host, _): &(HostSummary, Target)| json!({"host": host.id, "name": host.name});
+        let members: Vec<Value> = self.inventory.hosts[hosts].iter().map(member).collect();
+        json!({"name": name, "members": members, "version": "3.5.16", "download_url": self.inventory.mirror})
+    }
+
+    /// Starts a console that knows what is known and has a log.
+    pub async fn launch(&mut self) {
+        let runtime = Runtime::new().expect("a runtime");
+        let (store, inventory, key) = (self.store.clone(), self.inventory.clone(), self.key.clone());
+        self.launch_count += 1;
+        let run_dir = self.dir.path().join(format!("r{}", self.launch_count));
+        let started = runtime.spawn(async move {
+            let hosts = HostPool::new(&run_dir, &key).await.expect("a pool");
+            let planner = Planner { inventory: inventory.clone(), hosts };
+            *locked(&inventory.planner) = Some(planner.clone());
+            let engine = Engine::new(store, planner, Arc::new(IgnoreEvents), None);
+            engine.recover().await.expect("recovers");
+            engine
+        });
+        let engine = started.await.expect("an engine");
+        self.console = Some(Console { runtime, engine });
+    }
+
+    /// Cuts the console down, whatever it does.
+    pub fn kill(&mut self) {
+        if let Some(console) = self.console.take() {
+            console.runtime.shutdown_background();
+        }
+    }
+
+    /// Runs `work` where the console runs.
+    pub async fn on_console<T: Send + 'static>(
+        &self,
+        work: impl AsyncFnOnce(Engine, Store) -> T + Send + 'static,
+    ) -> T {
+        let console = self.console.as_ref().expect("a console");
+        let (engine, store) = (console.engine.clone(), self.store.clone());
+        let handle = console.runtime.handle().clone();
+        // Futures of the engine are not all Send by name; a thread that blocks on them needs no such promise.
+        let task = tokio::task::spawn_blocking(move || handle.block_on(work(engine, store)));
+        task.await.expect("runs")
+    }
+
+    /// Plans and starts an operation; fails unless it can start.
+    pub async fn start(&self, kind: &'static str, params: Value) -> OperationId {
+        let cluster = ClusterId::from_random([9; 10]);
+        self.on_console(async move |engine, store| {
+            let kind = quorate_domain::operation::OperationKind::parse(kind).expect("a kind");
+            let plan = engine
+                .plan(kind.params(&params).expect("valid parameters"))
+                .await
+                .unwrap_or_else(|error| panic!("{error:?}"));
+            assert!(plan.can_start(), "{:?}", plan.checks);
+            let row = engine.new_operation(&plan, "tester", plan.cluster.clone().unwrap_or(cluster)).expect("a row");
+            let mut tx = store.begin().await.expect("begins");
+            tx.insert_operation(&row).await.expect("inserted");
+            tx.commit().await.expect("commits");
+            engine.resume(row.id.clone());
+            row.id
+        })
+        .await
+    }
+
+    /// Presses a choice.
+    pub async fn apply_action(&self, id: &OperationId, action: OperationAction) {
+        let id = id.clone();
+        self.on_console(async move |engine, store| {
+            let row = store.operation(&id).await.expect("read").expect("there");
+            let mut tx = store.begin().await.expect("begins");
+            engine.apply_action(&mut tx, &row, action, "tester").await.unwrap_or_else(|error| panic!("{error}"));
+            tx.commit().await.expect("commits");
+            engine.resume(id);
+        })
+        .await;
+    }
+
+    pub async fn state(&self, id: &OperationId) -> (OperationState, Vec<StepState>, String) {
+        let row = self.store.operation(id).await.expect("read").expect("there");
+        let log = self.store.log(id).await.expect("log");
+        let progress = Progress::replay(row.step_count as usize, &log).expect("legal");
+        (progress.state, progress.steps, row.reason)
+    }
+
+    /// Waits until the operation rests, which must be in this state.
+    pub async fn wait_for_state(&self, id: &OperationId, expected: OperationState) {
+        until(OPERATION_TIMEOUT, "the operation rests", async || !self.state(id).await.0.is_active()).await;
+        let (state, steps, reason) = self.state(id).await;
+        assert_eq!(state, expected, "{reason} {steps:?}");
+    }
+
+    /// Keys of the stored plan's steps.
+    pub async fn step_keys(&self, id: &OperationId) -> Vec<String> {
+        let row = self.store.operation(id).await.expect("read").expect("there");
+        let plan: Value = serde_json::from_str(&row.plan_json).expect("a plan");
+        let steps = plan["steps"].as_array().expect("steps").iter();
+        steps.map(|step| step["key"].as_str().expect("a key").to_owned()).collect()
+    }
+
+    /// Waits until this step has begun. Fails at once if the operation pauses or ends before it.
+    pub async fn wait_for_step(&self, id: &OperationId, key: &str) {
+        let step = self.step_keys(id).await.iter().position(|step_key| step_key == key).expect("a step");
+        until(OPERATION_TIMEOUT, "the step begins", async || {
+            let (state, steps, reason) = self.state(id).await;
+            let started = steps[step] != StepState::Waiting;
+            assert!(
+                started || state.is_active(),
+                "the operation is {state:?} before the step {key}: {reason} {steps:?}"
+            );
+            started
+        })
+        .await;
+    }
+
+    /// etcdctl on the first host; fails unless it succeeds.
+    pub async fn etcdctl(&self, arguments: &str) -> String {
+        self.lab.exec(&self.lab.hosts()[0], &format!("etcdctl --command-timeout=5s {arguments}")).await
+    }
+
+    /// Takes a snapshot of the first member, which operations find from then on.
+    pub async fn take_snapshot(&self) -> Snapshot {
+        let first = &self.lab.hosts()[0];
+        self.etcdctl("snapshot save /var/tmp/taken.db >/dev/null").await;
+        let bytes = self.lab.try_exec(first, "cat /var/tmp/taken.db").await.stdout;
+        let path = self.dir.path().join("taken.db");
+        std::fs::write(&path, &bytes).expect("written");
+        let record = self.inventory.record();
+        let sha256 = Sha256::digest(&bytes).iter().map(|byte| format!("{byte:02x}")).collect();
+        let status = self.lab.exec(first, "etcdutl snapshot status /var/tmp/taken.db -w json").await;
+        let status: Value = serde_json::from_str(&status).expect("a status");
+        let revision = JsonU64(status["revision"].as_u64().expect("a revision"));
+        let content = self.content_at(Some(revision)).await;
+        let size = JsonU64(u64::try_from(bytes.len()).expect("small"));
+        let snapshot = Snapshot {
+            id: SnapshotId::from_random([7; 10]),
+            vault: VaultId::from_random([7; 10]),
+            cluster: Some(record.id.clone()),
+            cluster_name: record.name.clone(),
+            name: "taken.db".into(),
+            at: self.inventory.now(),
+            actor: "tester".into(),
+            member: record.members[0].name.clone(),
+            version: Some(Version::new(3, 5, 16)),
+            revision: Some(revision),
+            bytes: size,
+            expected: size,
+            sha256,
+            content: Some(content),
+            ..quorate_domain::fixtures::snapshot()
+        };
+        *locked(&self.inventory.snapshot) = Some((snapshot.clone(), path));
+        snapshot
+    }
+
+    /// What the cluster has now, as its first member says.
+    pub async fn content(&self) -> ContentSummary {
+        self.content_at(None).await
+    }
+
+    async fn content_at(&self, revision: Option<JsonU64>) -> ContentSummary {
+        let (inventory, record) = (self.inventory.clone(), self.inventory.record());
+        self.on_console(async move |_, _| {
+            inventory
+                .scan_content(&ClusterTarget::from(&record), &record.members[0].name, revision)
+                .await
+                .expect("content")
+        })
+        .await
+    }
+}
+
+impl Drop for LabFixture {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+fn host_entry(lab: &Lab, host: &LabHost) -> (HostSummary, Target) {
+    let id = HostId::from_random([host.number; 10]);
+    let summary = HostSummary {
+        id: id.clone(),
+        name: host.name.clone(),
+        address: host.address.clone(),
+        user: logins::SUDO.into(),
+        elevation: Elevation::Sudo,
+        ..quorate_domain::fixtures::host()
+    };
+    let target = Target {
+        id,
+        name: host.name.clone(),
+        address: host.address.clone(),
+        port: 22,
+        user: logins::SUDO.into(),
+        elevation: Elevation::Sudo,
+        pinned: lab.host_keys(host),
+        login: Login::Console,
+        sudo_password: None,
+        via: None,
+    };
+    (summary, target)
+}

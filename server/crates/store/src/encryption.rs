@@ -1,0 +1,114 @@
+//! Sealing of secrets. Invariant: a sealed value opens only with the key that made it and only in the place it was
+//! made for: table, row and purpose are authenticated with it. The key's file lives in `key`.
+
+use crate::{MasterKey, Result, StoreError};
+use chacha20poly1305::{
+    KeyInit, XChaCha20Poly1305, XNonce,
+    aead::{Aead, Payload},
+};
+use secrecy::{ExposeSecret, SecretString};
+use sha2::{Digest, Sha256};
+use std::path::{Path, PathBuf};
+use zeroize::Zeroize;
+
+/// First byte of every sealed value: which scheme made it.
+const SCHEME: u8 = 1;
+const NONCE_BYTES: usize = 24;
+
+/// Where a sealed value stands.
+#[derive(Clone, Copy)]
+pub(crate) struct EncryptionContext<'a> {
+    pub table: &'a str,
+    pub row: &'a str,
+    pub purpose: &'a str,
+}
+
+impl EncryptionContext<'_> {
+    fn describe(self) -> String {
+        format!("{} of {} ({})", self.purpose, self.row, self.table)
+    }
+}
+
+/// A sealed value as it is stored.
+pub(crate) struct EncryptedValue {
+    pub key_id: String,
+    pub bytes: Vec<u8>,
+}
+
+/// Seals and unseals with one master key.
+pub(crate) struct Cipher {
+    aead: XChaCha20Poly1305,
+    key_id: String,
+    path: PathBuf,
+}
+
+impl Cipher {
+    pub(crate) fn new(key: &MasterKey) -> Self {
+        let mut hash = Sha256::new();
+        hash.update(b"quorate master key id\0");
+        hash.update(key.bytes());
+        Self {
+            aead: XChaCha20Poly1305::new(key.bytes().into()),
+            key_id: hex::encode(&hash.finalize()[..8]),
+            path: key.path().to_owned(),
+        }
+    }
+
+    /// Which key it is.
+    pub(crate) fn key_id(&self) -> &str {
+        &self.key_id
+    }
+
+    /// Where the key came from.
+    pub(crate) fn key_path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) fn encrypt(&self, context: EncryptionContext<'_>, secret: &SecretString) -> Result<EncryptedValue> {
+        let mut nonce = [0u8; NONCE_BYTES];
+        rand::Rng::fill(&mut rand::rng(), &mut nonce[..]);
+        let aad = self.associated_data(context);
+        let payload = Payload { msg: secret.expose_secret().as_bytes(), aad: &aad };
+        let ciphertext = self.aead.encrypt(XNonce::from_slice(&nonce), payload).map_err(|_| decrypt_error(context))?;
+        let mut bytes = Vec::with_capacity(1 + NONCE_BYTES + ciphertext.len());
+        bytes.push(SCHEME);
+        bytes.extend_from_slice(&nonce);
+        bytes.extend_from_slice(&ciphertext);
+        Ok(EncryptedValue { key_id: self.key_id.clone(), bytes })
+    }
+
+    pub(crate) fn decrypt(&self, context: EncryptionContext<'_>, encrypted: &EncryptedValue) -> Result<SecretString> {
+        if encrypted.key_id != self.key_id {
+            return Err(StoreError::KeyWrong { path: self.path.clone() });
+        }
+        let Some((&[SCHEME], rest)) = encrypted.bytes.split_first_chunk::<1>() else {
+            return Err(decrypt_error(context));
+        };
+        let Some((nonce, ciphertext)) = rest.split_first_chunk::<NONCE_BYTES>() else {
+            return Err(decrypt_error(context));
+        };
+        let aad = self.associated_data(context);
+        let plain = self
+            .aead
+            .decrypt(XNonce::from_slice(nonce), Payload { msg: ciphertext, aad: &aad })
+            .map_err(|_| decrypt_error(context))?;
+        String::from_utf8(plain).map(SecretString::from).map_err(|error| {
+            error.into_bytes().zeroize();
+            decrypt_error(context)
+        })
+    }
+
+    /// Lengths stand before the parts, so that no two places give the same bytes.
+    fn associated_data(&self, context: EncryptionContext<'_>) -> Vec<u8> {
+        let mut bytes = b"quorate".to_vec();
+        for part in [self.key_id.as_str(), context.table, context.row, context.purpose] {
+            bytes.extend_from_slice(&(part.len() as u64).to_be_bytes());
+            bytes.extend_from_slice(part.as_bytes());
+        }
+        bytes
+    }
+}
+
+fn decrypt_error(context: EncryptionContext<'_>) -> StoreError {
+    StoreError::Decrypt { object: context.describe() }
+}

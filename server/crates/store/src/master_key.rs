@@ -1,0 +1,190 @@
+//! The master key. Invariant: it is made once, before there is a database, and changed by a rotation only; a database
+//! without its key is an error and nothing is overwritten. Sealing with it lives in `seal`, another key for all that is sealed in
+//! `rotate`.
+
+use crate::{
+    Result, StoreError,
+    data_dir::{self, DATABASE_FILE, KEY_FILE},
+};
+use std::{
+    fs::{self, OpenOptions},
+    io::{self, Read, Write},
+    os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt},
+    path::{Path, PathBuf},
+};
+use zeroize::Zeroizing;
+
+/// The 32 bytes that seal every secret of the console. No `Debug`: it must not reach a log.
+pub struct MasterKey {
+    bytes: Zeroizing<[u8; 32]>,
+    path: PathBuf,
+}
+
+/// 64 hex digits and room for white space around them.
+const MAX_FILE_BYTES: u64 = 256;
+
+impl MasterKey {
+    /// Reads the key from `credential` (systemd's `LoadCredential=`) if given, else from `master.key` in `data_dir`,
+    /// which is made with mode 0600 when there is neither a key nor a database yet.
+    ///
+    /// # Errors
+    /// `KeyMissing` when there is a database without its key; `KeyInvalid`, `KeyExposed`; `Io`, `ReadOnly`, `DiskFull`.
+    pub fn load_or_create(data_dir: &Path, credential: Option<&Path>) -> Result<Self> {
+        if let Some(path) = credential {
+            return Self::read(path);
+        }
+        data_dir::prepare(data_dir)?;
+        let path = data_dir.join(KEY_FILE);
+        if let Some(key) = read(&path)? {
+            check_mode(&path)?;
+            return Ok(key);
+        }
+        let database = data_dir.join(DATABASE_FILE);
+        if database.exists() {
+            return Err(StoreError::KeyMissing { path, database });
+        }
+        create(data_dir, path)
+    }
+
+    /// Reads the key from a file, wherever it is and whoever may read it.
+    ///
+    /// # Errors
+    /// `KeyInvalid`; `Io` when it is not there or cannot be read.
+    pub fn read(path: &Path) -> Result<Self> {
+        read(path)?
+            .ok_or_else(|| StoreError::io("reading the master key", path)(io::Error::from(io::ErrorKind::NotFound)))
+    }
+
+    /// Reads the key from `credential` if given, else from `master.key` in `data_dir`; makes none.
+    ///
+    /// # Errors
+    /// `KeyMissing`, `KeyInvalid`, `KeyExposed`; `Io` when it cannot be read.
+    pub fn load(data_dir: &Path, credential: Option<&Path>) -> Result<Self> {
+        let path = data_dir.join(KEY_FILE);
+        if credential.is_none() {
+            if !path.exists() {
+                return Err(StoreError::KeyMissing { path, database: data_dir.join(DATABASE_FILE) });
+            }
+            check_mode(&path)?;
+        }
+        Self::read(credential.unwrap_or(&path))
+    }
+
+    /// Writes this key to `master.key` in `data_dir`, 0600, unless it is there already.
+    ///
+    /// # Errors
+    /// `Conflict` when another key is there; `Io`, `ReadOnly`, `DiskFull`.
+    pub(crate) fn install(&self, data_dir: &Path) -> Result<()> {
+        let existing = write_if_absent(data_dir, &data_dir.join(KEY_FILE), &self.bytes)?;
+        match existing {
+            Some(other) if other.bytes != self.bytes => Err(StoreError::Conflict {
+                field: "data_dir",
+                message: format!("{} contains a different master key", other.path.display()),
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Reads the key that is there; makes none.
+    pub(crate) fn read_if_exists(path: &Path) -> Result<Option<Self>> {
+        let key = read(path)?;
+        if key.is_some() {
+            check_mode(path)?;
+        }
+        Ok(key)
+    }
+
+    /// Makes another key and writes it to `path`, for the owner of `like` and nobody else; what was there is replaced.
+    pub(crate) fn generate(path: &Path, owner_file: &Path) -> Result<Self> {
+        let write_error = || StoreError::io("writing the new master key", path);
+        let bytes = random_key();
+        let text = encode_key(&bytes);
+        let _ = fs::remove_file(path);
+        write_private_file(path, text.as_bytes()).map_err(write_error())?;
+        let owner = fs::metadata(owner_file).map_err(StoreError::io("reading", owner_file))?;
+        std::os::unix::fs::chown(path, Some(owner.uid()), Some(owner.gid())).map_err(write_error())?;
+        data_dir::sync(path.parent().unwrap_or(Path::new("/")))?;
+        Ok(Self { bytes, path: path.to_owned() })
+    }
+
+    /// The same key under the name that it has from now on.
+    pub(crate) fn with_path(self, path: &Path) -> Self {
+        Self { path: path.to_owned(), ..self }
+    }
+
+    /// The raw key.
+    pub(crate) fn bytes(&self) -> &[u8; 32] {
+        &self.bytes
+    }
+
+    /// Where it came from.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+}
+
+fn read(path: &Path) -> Result<Option<MasterKey>> {
+    let file = match fs::File::open(path) {
+        Ok(file) => file,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(StoreError::io("reading the master key", path)(error)),
+    };
+    let mut text = Zeroizing::new(Vec::with_capacity(MAX_FILE_BYTES as usize));
+    file.take(MAX_FILE_BYTES).read_to_end(&mut text).map_err(StoreError::io("reading the master key", path))?;
+    let mut bytes = Zeroizing::new([0; 32]);
+    hex::decode_to_slice(text.trim_ascii(), bytes.as_mut_slice())
+        .map_err(|_| StoreError::KeyInvalid { path: path.to_owned() })?;
+    Ok(Some(MasterKey { bytes, path: path.to_owned() }))
+}
+
+fn check_mode(path: &Path) -> Result<()> {
+    let mode = fs::metadata(path).map_err(StoreError::io("reading", path))?.permissions().mode() & 0o777;
+    if mode & 0o077 == 0 { Ok(()) } else { Err(StoreError::KeyExposed { path: path.to_owned(), mode }) }
+}
+
+/// A new key.
+fn random_key() -> Zeroizing<[u8; 32]> {
+    let mut bytes = Zeroizing::new([0u8; 32]);
+    rand::Rng::fill(&mut rand::rng(), bytes.as_mut_slice());
+    bytes
+}
+
+/// How a key's file reads.
+fn encode_key(bytes: &Zeroizing<[u8; 32]>) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(hex::encode(bytes.as_slice()));
+    text.push('\n');
+    text
+}
+
+fn create(data_dir: &Path, path: PathBuf) -> Result<MasterKey> {
+    let bytes = random_key();
+    Ok(write_if_absent(data_dir, &path, &bytes)?.unwrap_or(MasterKey { bytes, path }))
+}
+
+/// Writes a key where none is; answers the one that is there instead.
+fn write_if_absent(data_dir: &Path, path: &Path, bytes: &Zeroizing<[u8; 32]>) -> Result<Option<MasterKey>> {
+    let text = encode_key(bytes);
+    let temp_path = data_dir.join(format!("{KEY_FILE}.{}.part", std::process::id()));
+    let written =
+        write_private_file(&temp_path, text.as_bytes()).map_err(StoreError::io("writing the master key", path));
+    // A hard link never overwrites: of two processes that start at once, one makes the key and both use it.
+    let linked = written.and_then(|()| match fs::hard_link(&temp_path, path) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+        Err(error) => Err(StoreError::io("writing the master key", path)(error)),
+    });
+    let removed = fs::remove_file(&temp_path).map_err(StoreError::io("removing", &temp_path));
+    let created = linked?;
+    removed?;
+    data_dir::sync(data_dir)?;
+    if created {
+        return Ok(None);
+    }
+    read(path)?.map(Some).ok_or_else(|| StoreError::KeyInvalid { path: path.to_owned() })
+}
+
+fn write_private_file(temp_path: &Path, text: &[u8]) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(temp_path)?;
+    file.write_all(text)?;
+    file.sync_all()
+}

@@ -1,0 +1,69 @@
+//! The file does not grow for ever.
+
+use crate::support::{self, Fixture, cluster, cluster_id, operation, operation_id, user};
+use quorate_domain::{Timestamp, cluster::ClusterEventKind, operation::LogKind};
+use quorate_store::{
+    CodePurpose, CodeRow, DATABASE_FILE, EVENT_DAYS, NewClusterEvent, NewOutput, OUTPUT_DAYS, PruneCounts, SessionRow,
+};
+
+const DAY: i64 = 24 * 60 * 60 * 1000;
+const NOW: i64 = 1000 * DAY;
+
+fn output(at: i64, text: &str) -> NewOutput {
+    NewOutput { step: 0, host: String::new(), text: text.into(), progress: None, at: Timestamp(at) }
+}
+
+async fn fill(f: &Fixture) {
+    f.insert_operation(&operation("ended", "ended", &[])).await;
+    f.insert_operation(&operation("stuck", "stuck", &[])).await;
+    let mut tx = f.store.begin().await.unwrap();
+    for id in ["ended", "stuck"] {
+        tx.append_log(&operation_id(id), 0, LogKind::Failed, "", Timestamp(1)).await.unwrap();
+    }
+    tx.append_log(&operation_id("ended"), 0, LogKind::FinishedManually, "", Timestamp(1)).await.unwrap();
+    tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
+    tx.insert_user(&user("anna")).await.unwrap();
+    for (id, end) in [("old", NOW), ("new", NOW + 1)] {
+        let at = Timestamp(end);
+        let session = SessionRow { expires_at: at, ..support::session(id) };
+        tx.insert_session(&session).await.unwrap();
+        let code = CodeRow { hash: id.into(), purpose: CodePurpose::Setup, user: None, expires_at: at };
+        tx.insert_code(&code).await.unwrap();
+    }
+    tx.commit().await.unwrap();
+    let event = |at: i64| NewClusterEvent {
+        cluster: cluster_id("demo"),
+        at: Timestamp(at),
+        kind: ClusterEventKind::MemberLost,
+        text: "x".repeat(500),
+    };
+    let mut events: Vec<_> = (0..5000).map(|_| event(NOW - EVENT_DAYS * DAY - 1)).collect();
+    events.push(event(NOW - EVENT_DAYS * DAY));
+    f.store.append_cluster_events(&events).await.unwrap();
+    for id in ["ended", "stuck"] {
+        let lines = [output(NOW - OUTPUT_DAYS * DAY - 1, "old"), output(NOW - OUTPUT_DAYS * DAY, "new")];
+        f.store.append_output(&operation_id(id), &lines).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn prune_deletes_old_rows_and_shrinks_the_file() {
+    let f = Fixture::new().await;
+    fill(&f).await;
+    let pruned = f.store.prune(Timestamp(NOW)).await.unwrap();
+    assert_eq!(pruned, PruneCounts { events: 5000, output_lines: 1, sessions: 1, codes: 1, ..PruneCounts::default() });
+    assert_eq!(f.store.prune(Timestamp(NOW)).await.unwrap(), PruneCounts::default());
+    assert_eq!(f.store.cluster_events(&cluster_id("demo"), None, 10).await.unwrap().len(), 1);
+    assert!(f.store.session("new").await.unwrap().is_some());
+    let remaining = f.store.output(&operation_id("ended"), 0, 10).await.unwrap();
+    assert_eq!(remaining.iter().map(|line| line.text.as_str()).collect::<Vec<_>>(), ["new"]);
+    assert_eq!(f.store.output(&operation_id("stuck"), 0, 10).await.unwrap().len(), 2, "of an unfinished one");
+    let next = f.store.append_output(&operation_id("ended"), &[output(NOW, "next")]).await.unwrap();
+    assert_eq!(next[0].seq, 3, "numbers are not given twice");
+
+    let mut conn = f.raw().await;
+    let free: i64 = sqlx::query_scalar("PRAGMA freelist_count").fetch_one(&mut conn).await.unwrap();
+    assert_eq!(free, 0);
+    let size = std::fs::metadata(f.dir.path().join(DATABASE_FILE)).unwrap().len();
+    assert!(size < 1024 * 1024, "{size}");
+}

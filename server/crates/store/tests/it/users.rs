@@ -1,0 +1,221 @@
+//! Users, codes, sessions, tokens and the audit trail.
+
+use crate::support::{self, Fixture, cluster_id, open, user};
+use quorate_domain::{
+    Role, Timestamp, TokenId,
+    audit::{AuditFilter, AuditOutcome},
+    users::UserState,
+};
+use quorate_store::{AuditRedaction, CodePurpose, CodeRow, NewAudit, SessionRow, StoreError, TokenRow};
+
+pub fn audit(actor: &str, action: &str) -> NewAudit {
+    NewAudit {
+        at: Timestamp(3),
+        actor: actor.into(),
+        source: "127.0.0.1".into(),
+        action: action.into(),
+        object: "demo".into(),
+        outcome: AuditOutcome::Ok,
+        detail: String::new(),
+    }
+}
+
+#[tokio::test]
+async fn user_names_are_unique_ignoring_case() {
+    let f = Fixture::new().await;
+    let mut tx = f.store.begin().await.unwrap();
+    tx.insert_user(&user("Anna")).await.unwrap();
+    let error = tx.insert_user(&user("aNNa")).await.unwrap_err();
+    assert!(matches!(error, StoreError::Conflict { field: "name", .. }), "{error:?}");
+    tx.insert_user(&user("bert")).await.unwrap();
+    tx.commit().await.unwrap();
+    assert!(f.store.user_by_name("ANNA").await.unwrap() == Some(user("Anna")));
+    assert_eq!(f.store.users().await.unwrap().len(), 2);
+}
+
+#[tokio::test]
+async fn password_role_and_state_changes_increment_the_epoch() {
+    let f = Fixture::new().await;
+    let anna = user("anna");
+    let mut tx = f.store.begin().await.unwrap();
+    tx.insert_user(&anna).await.unwrap();
+    assert_eq!(tx.set_user_password(&anna.id, Some("$new")).await.unwrap(), 2);
+    assert_eq!(tx.set_user_role(&anna.id, Role::Viewer).await.unwrap(), 3);
+    assert_eq!(tx.set_user_state(&anna.id, UserState::Disabled).await.unwrap(), 4);
+    tx.set_last_login(&anna.id, Timestamp(50)).await.unwrap();
+    let error = tx.set_user_role(&user("nobody").id, Role::Admin).await.unwrap_err();
+    assert!(matches!(error, StoreError::NotFound { .. }), "{error:?}");
+    tx.commit().await.unwrap();
+    let row = f.store.user(&anna.id).await.unwrap().unwrap();
+    assert_eq!((row.role, row.state, row.auth_epoch), (Role::Viewer, UserState::Disabled, 4));
+    assert_eq!((row.last_login, row.password_hash.as_deref()), (Some(Timestamp(50)), Some("$new")));
+}
+
+#[tokio::test]
+async fn a_code_is_redeemed_once_even_when_raced_by_two_processes() {
+    let f = Fixture::new().await;
+    let second_store = open(f.dir.path()).await;
+    let code = CodeRow { hash: "h".into(), purpose: CodePurpose::Setup, user: None, expires_at: Timestamp(100) };
+    let mut tx = f.store.begin().await.unwrap();
+    tx.insert_code(&code).await.unwrap();
+    tx.commit().await.unwrap();
+    let attempts: Vec<_> = (0..10)
+        .map(|i| {
+            let store = if i % 2 == 0 { f.store.clone() } else { second_store.clone() };
+            tokio::spawn(async move {
+                let mut tx = store.begin().await.unwrap();
+                let redeemed = tx.redeem_code("h", CodePurpose::Setup, Timestamp(99)).await.unwrap();
+                tx.commit().await.unwrap();
+                redeemed
+            })
+        })
+        .collect();
+    let mut redeemed = Vec::new();
+    for attempt in attempts {
+        redeemed.extend(attempt.await.unwrap());
+    }
+    assert_eq!(redeemed, [code]);
+}
+
+#[tokio::test]
+async fn code_is_valid_only_for_its_purpose_and_until_it_expires() {
+    let f = Fixture::new().await;
+    let anna = user("anna");
+    let code = CodeRow {
+        hash: "h".into(),
+        purpose: CodePurpose::Invite,
+        user: Some(anna.id.clone()),
+        expires_at: Timestamp(100),
+    };
+    let mut tx = f.store.begin().await.unwrap();
+    tx.insert_user(&anna).await.unwrap();
+    tx.insert_code(&code).await.unwrap();
+    assert_eq!(tx.redeem_code("h", CodePurpose::Setup, Timestamp(1)).await.unwrap(), None);
+    assert_eq!(tx.redeem_code("h", CodePurpose::Invite, Timestamp(100)).await.unwrap(), None);
+    assert_eq!(tx.delete_codes_for_setup().await.unwrap(), 0);
+    assert_eq!(tx.redeem_code("h", CodePurpose::Invite, Timestamp(99)).await.unwrap(), Some(code.clone()));
+    tx.insert_code(&code).await.unwrap();
+    assert_eq!(tx.delete_codes_of(&anna.id).await.unwrap(), 1);
+    tx.rollback().await.unwrap();
+    assert!(f.store.users().await.unwrap().is_empty());
+}
+
+fn session(id: &str, expires_at: i64) -> SessionRow {
+    SessionRow { user: Some(user("anna").id), expires_at: Timestamp(expires_at), ..support::session(id) }
+}
+
+#[tokio::test]
+async fn session_expiry_is_numeric_and_updates_do_not_recreate_sessions() {
+    let f = Fixture::new().await;
+    let mut tx = f.store.begin().await.unwrap();
+    tx.insert_user(&user("anna")).await.unwrap();
+    // As text "9" would be later than "10".
+    for (id, expires_at) in [("a", 9), ("b", 10), ("c", 11), ("d", 1_000)] {
+        tx.insert_session(&session(id, expires_at)).await.unwrap();
+    }
+    assert_eq!(tx.delete_expired_sessions(Timestamp(10)).await.unwrap(), 2);
+    assert!(tx.delete_session("c").await.unwrap());
+    assert!(!tx.update_session(&session("c", 5_000)).await.unwrap());
+    assert!(tx.update_session(&session("d", 2_000)).await.unwrap());
+    tx.commit().await.unwrap();
+    assert!(f.store.session("a").await.unwrap().is_none());
+    assert!(f.store.session("c").await.unwrap().is_none());
+    assert!(f.store.session("d").await.unwrap() == Some(session("d", 2_000)));
+
+    let mut tx = f.store.begin().await.unwrap();
+    assert_eq!(tx.delete_sessions_of(&user("anna").id).await.unwrap(), 1);
+    tx.commit().await.unwrap();
+    assert!(f.store.session("d").await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn token_is_found_by_hash_and_deleted_with_its_owner() {
+    let f = Fixture::new().await;
+    let token = TokenRow {
+        id: TokenId::from_random([1; 10]),
+        name: "ci".into(),
+        owner: user("anna").id,
+        role: Role::Operator,
+        destructive: true,
+        cli: false,
+        hash: "hash".into(),
+        clusters: vec![cluster_id("demo")],
+        created_at: Timestamp(1),
+        created_by: "otto".into(),
+        responsible_user: Some(user("otto").id),
+        expires_at: Some(Timestamp(90)),
+        last_used: None,
+        last_source: String::new(),
+        revoked_at: None,
+        last_rejection: String::new(),
+    };
+    let mut tx = f.store.begin().await.unwrap();
+    let error = tx.insert_token(&token).await.unwrap_err();
+    assert!(matches!(error, StoreError::NotFound { .. }), "{error:?}");
+    tx.insert_user(&user("anna")).await.unwrap();
+    tx.insert_token(&token).await.unwrap();
+    assert!(tx.set_token_refused(&token.id, "expired").await.unwrap());
+    assert!(!tx.set_token_refused(&token.id, "expired").await.unwrap(), "once");
+    tx.set_token_used(&token.id, "10.0.0.1", Timestamp(20)).await.unwrap();
+    assert!(tx.set_token_refused(&token.id, "expired").await.unwrap(), "it was good again in between");
+    tx.revoke_token(&token.id, Timestamp(30)).await.unwrap();
+    tx.revoke_token(&token.id, Timestamp(40)).await.unwrap();
+    tx.commit().await.unwrap();
+    let row = f.store.token_by_hash("hash").await.unwrap().unwrap();
+    let used = (Some(Timestamp(20)), "10.0.0.1".to_owned(), Some(Timestamp(30)));
+    assert_eq!((row.last_used, row.last_source.clone(), row.revoked_at), used);
+    assert_eq!((&row.clusters, row.expires_at, row.created_by.as_str()), (&token.clusters, token.expires_at, "otto"));
+    assert_eq!(f.store.tokens().await.unwrap(), [row]);
+
+    let mut tx = f.store.begin().await.unwrap();
+    tx.delete_user(&user("anna").id).await.unwrap();
+    tx.commit().await.unwrap();
+    assert!(f.store.tokens().await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn audit_pages_are_newest_first() {
+    let f = Fixture::new().await;
+    let mut tx = f.store.begin().await.unwrap();
+    for i in 0..5 {
+        assert_eq!(tx.insert_audit(&audit("anna", &format!("noun.verb{i}"))).await.unwrap(), i + 1);
+    }
+    tx.commit().await.unwrap();
+    let page = f.store.audit_page(None, 3).await.unwrap();
+    assert_eq!(page.iter().map(|e| e.seq).collect::<Vec<_>>(), [5, 4, 3]);
+    let rest = f.store.audit_page(Some(3), 3).await.unwrap();
+    assert_eq!(rest.iter().map(|e| e.action.as_str()).collect::<Vec<_>>(), ["noun.verb1", "noun.verb0"]);
+}
+
+#[tokio::test]
+async fn own_audit_entries_include_those_of_the_users_tokens() {
+    let f = Fixture::new().await;
+    let mut tx = f.store.begin().await.unwrap();
+    for actor in ["anna", "token:ci (anna)", "ann", "token:ci (joanna)", "token:anna (otto)", "console", "cli"] {
+        tx.insert_audit(&audit(actor, "noun.verb")).await.unwrap();
+    }
+    tx.commit().await.unwrap();
+    let redaction = AuditRedaction { only_user: Some("anna".into()), actions: vec![], detail: String::new() };
+    let no_filter = AuditFilter::default();
+    let rows = f.store.search_audit(&no_filter, Some(&redaction), None, 10).await.unwrap();
+    assert_eq!(rows.iter().map(|e| e.actor.as_str()).collect::<Vec<_>>(), ["token:ci (anna)", "anna"]);
+    assert!(rows.iter().all(|e| e.hash.is_empty()), "a hash would prove a guess at the row before");
+    let ascending = f.store.audit_after(&no_filter, Some(&redaction), (0, i64::MAX), 10).await.unwrap();
+    assert!(ascending.iter().rev().eq(rows.iter()), "a file holds the same");
+    let others = AuditFilter { text: "otto".into(), ..no_filter.clone() };
+    assert_eq!(
+        f.store.search_audit(&others, Some(&redaction), None, 10).await.unwrap(),
+        [],
+        "nor can they be asked for"
+    );
+    assert_eq!(f.store.audit_page(None, 10).await.unwrap().len(), 7);
+
+    // Whoever is made under the name of somebody who was deleted did nothing of that.
+    let anna = user("anna");
+    let mut tx = f.store.begin().await.unwrap();
+    tx.insert_user(&anna).await.unwrap();
+    tx.insert_audit(&NewAudit { at: anna.created_at, ..audit("anna", "noun.later") }).await.unwrap();
+    tx.commit().await.unwrap();
+    let rows = f.store.search_audit(&no_filter, Some(&redaction), None, 10).await.unwrap();
+    assert_eq!(rows.iter().map(|e| e.action.as_str()).collect::<Vec<_>>(), ["noun.later"]);
+}

@@ -1,0 +1,158 @@
+//! etcd's programs on the console's own machine. Invariant: they are unpacked from an archive whose digest was verified
+//! (`remote::releases`), into a directory that gets its name when it is whole; a version that was brought once is not asked for
+//! again, so that a drill needs no network.
+
+use crate::error::TempEtcdError;
+use flate2::read::GzDecoder;
+use quorate_domain::version::{Arch, Version};
+use quorate_remote::releases;
+use std::{
+    fs::{self, OpenOptions},
+    io,
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+};
+use tokio::task::spawn_blocking;
+
+/// What is taken out of an archive. etcd 3.4 has no `etcdutl`; there, `etcdctl` restores.
+const PROGRAMS: [&str; 3] = ["etcd", "etcdutl", "etcdctl"];
+
+/// The programs of one version.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Binaries {
+    version: Version,
+    directory: PathBuf,
+}
+
+impl Binaries {
+    /// Those in a directory that holds them already.
+    pub fn in_directory(version: Version, directory: impl Into<PathBuf>) -> Self {
+        Self { version, directory: directory.into() }
+    }
+
+    /// The first of `versions` that is already unpacked below `home`.
+    pub fn cached(versions: &[Version], install_root: &Path) -> Option<Self> {
+        versions.iter().find_map(|&version| Some(Self { version, directory: find_unpacked(version, install_root)? }))
+    }
+
+    /// Brings them into a directory of their own below `home`: from there if they came before, else from the archive below `base`,
+    /// which is kept in `cache`.
+    ///
+    /// # Errors
+    /// `NoBinaries`, `Local`. Dropping the future leaves nothing that the next call would take for whole.
+    pub async fn fetch(
+        version: Version,
+        base_url: &str,
+        cache: &Path,
+        install_root: &Path,
+    ) -> Result<Self, TempEtcdError> {
+        if let Some(binaries) = Self::cached(&[version], install_root) {
+            return Ok(binaries);
+        }
+        let to_error = |reason: String, source| TempEtcdError::NoBinaries { version, reason, source };
+        let machine = std::env::consts::ARCH;
+        let arch = Arch::from_uname(machine)
+            .ok_or_else(|| to_error(format!("etcd has no release for the {machine} architecture"), None))?;
+        let release = releases::fetch_release(base_url, version, arch, cache, &mut |_| {})
+            .await
+            .map_err(|error| to_error(error.to_string(), Some(error)))?;
+        let directory = install_root.join(format!("{version}-{}", release.sha256.get(..12).unwrap_or(&release.sha256)));
+        let (install_root, stem, to) = (install_root.to_owned(), version.archive_stem(arch), directory.clone());
+        let unpacked = spawn_blocking(move || unpack(&release.path, &stem, &install_root, &to));
+        unpacked
+            .await
+            .map_err(|error| to_error(error.to_string(), None))?
+            .map_err(|error| to_error(format!("cannot extract the release archive ({error})"), None))?;
+        Ok(Self { version, directory })
+    }
+
+    /// Which version they are.
+    pub fn version(&self) -> Version {
+        self.version
+    }
+
+    pub(crate) fn etcd(&self) -> PathBuf {
+        self.directory.join("etcd")
+    }
+
+    /// The one that restores a snapshot.
+    pub(crate) fn restore_tool(&self) -> PathBuf {
+        let etcdutl = self.directory.join("etcdutl");
+        if etcdutl.exists() { etcdutl } else { self.directory.join("etcdctl") }
+    }
+}
+
+/// Where this version was brought to before, from whichever source.
+fn find_unpacked(version: Version, install_root: &Path) -> Option<PathBuf> {
+    let prefix = format!("{version}-");
+    let has_prefix = |entry: &fs::DirEntry| entry.file_name().to_string_lossy().starts_with(&prefix);
+    fs::read_dir(install_root).ok()?.flatten().find(has_prefix).map(|entry| entry.path())
+}
+
+fn unpack(archive: &Path, stem: &str, install_root: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(install_root)?;
+    let staging = tempfile::Builder::new().prefix(".unpacking-").tempdir_in(install_root)?;
+    let mut tarball = tar::Archive::new(GzDecoder::new(fs::File::open(archive)?));
+    let mut extracted = Vec::new();
+    for entry in tarball.entries()? {
+        let mut entry = entry?;
+        let path = entry.path()?.into_owned();
+        // Names are compared, never joined: an archive cannot choose where its files go.
+        let Some(program) = PROGRAMS.iter().find(|program| path == Path::new(stem).join(program)) else { continue };
+        let mut options = OpenOptions::new();
+        let mut file = options.write(true).create_new(true).mode(0o700).open(staging.path().join(program))?;
+        io::copy(&mut entry, &mut file)?;
+        file.sync_all()?;
+        extracted.push(*program);
+    }
+    if !extracted.contains(&"etcd") || extracted.len() < 2 {
+        return Err(io::Error::other("the archive must contain etcd, and either etcdutl or etcdctl"));
+    }
+    // Losing the race against another one who brings it is fine: that copy is as good.
+    match fs::rename(staging.path(), to) {
+        Err(_) if to.join("etcd").exists() => Ok(()),
+        renamed => renamed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flate2::{Compression, write::GzEncoder};
+
+    fn archive(directory: &Path, files: &[(&str, &str)]) -> PathBuf {
+        let path = directory.join("archive.tar.gz");
+        let mut tar = tar::Builder::new(GzEncoder::new(fs::File::create(&path).expect("create"), Compression::fast()));
+        for (name, text) in files {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(text.len() as u64);
+            header.set_mode(0o4777);
+            tar.append_data(&mut header, name, text.as_bytes()).expect("append");
+        }
+        tar.into_inner().expect("tar").finish().expect("gzip");
+        path
+    }
+
+    #[test]
+    fn unpacks_only_the_binaries_of_a_complete_release() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (install_root, to) = (directory.path().join("etcd"), directory.path().join("etcd/3.5.30-abc"));
+        let version = Version::new(3, 5, 30);
+        let incomplete = archive(directory.path(), &[("e/etcd", "1"), ("other/etcdutl", "2")]);
+        assert!(
+            unpack(&incomplete, "e", &install_root, &to).is_err() && find_unpacked(version, &install_root).is_none()
+        );
+        let complete =
+            archive(directory.path(), &[("e/README", "x"), ("e/etcd", "1"), ("e/etcdctl", "2"), ("e/a/etcdutl", "3")]);
+        unpack(&complete, "e", &install_root, &to).expect("unpacked");
+        unpack(&complete, "e", &install_root, &to).expect("again");
+        let names: Vec<_> =
+            fs::read_dir(&install_root).expect("read").flatten().map(|entry| entry.file_name()).collect();
+        assert_eq!(names, ["3.5.30-abc"], "nothing is left beside it");
+        let binaries = Binaries::in_directory(version, find_unpacked(version, &install_root).expect("found"));
+        assert_eq!((binaries.etcd(), binaries.restore_tool()), (to.join("etcd"), to.join("etcdctl")));
+        assert!(find_unpacked(Version::new(3, 5, 3), &install_root).is_none() && !to.join("README").exists());
+        use std::os::unix::fs::PermissionsExt;
+        assert_eq!(to.join("etcd").metadata().expect("there").permissions().mode() & 0o7777, 0o700);
+    }
+}

@@ -1,0 +1,221 @@
+//! The directories that a throw-away etcd has on a host: its room, which only root enters, and a drop, where its files come in as the
+//! login. Invariant: both are known by the name that the caller keeps, so that what was left there is found again, whoever left it; nothing
+//! of a host is taken for gone before its unit is. What runs in a room is `on_host`'s.
+
+use crate::{error::TempEtcdError, local::MEMBER_NAME};
+use quorate_domain::version::Arch;
+use quorate_remote::{Command, Host, RemoteError};
+use std::{path::Path, sync::Arc, time::Duration};
+
+/// $1 room, $2 drop. The machine, the bytes that are free for each, and whether systemd runs there.
+const INSPECT_SCRIPT: &str = r#"free() {
+  at=$1
+  while [ ! -d "$at" ]; do at=${at%/*}; at=${at:-/}; done
+  stat -f -c '%a %S' -- "$at"
+}
+uname -m
+free "$1"
+free "$2"
+if [ -d /run/systemd/system ] && command -v systemd-run >/dev/null 2>&1; then echo systemd; else echo none; fi
+"#;
+
+/// $1 room, $2 drop, $3 login
+const CREATE_SCRIPT: &str = r#"set -eu
+umask 077
+mkdir -p -- "$1"
+mkdir -- "$2"
+chown -- "$3:" "$2"
+"#;
+
+/// $1 file in the drop, $2 its bytes, $3 its place in the room: a file that was cut off is not the file.
+const ACCEPT_UPLOAD_SCRIPT: &str = r#"set -eu
+[ -f "$1" ] && [ ! -L "$1" ] && [ "$(stat -c %s -- "$1")" = "$2" ] || { echo 'the upload is incomplete' >&2; exit 1; }
+mv -T -- "$1" "$3"
+chown -- 0:0 "$3"
+chmod -- 0600 "$3"
+"#;
+
+/// $1 unit, then the directories.
+const CLEANUP_SCRIPT: &str = r#"set -eu
+unit=$1
+shift
+# 5: there is no such unit.
+systemctl stop "$unit" 2>/dev/null || [ $? = 5 ]
+systemctl reset-failed "$unit" 2>/dev/null || :
+case $(systemctl show -p ActiveState "$unit") in
+  *=active|*=activating|*=deactivating|*=reloading) echo "$unit is still running" >&2; exit 1 ;;
+esac
+rm -rf -- "$@"
+rmdir -- "${1%/*}" 2>/dev/null || :
+"#;
+
+const DRILLS_DIR: &str = "/var/lib/quorate-host/drills";
+/// Where version 0.1.0 ran drills. An interrupted drill can have left its files there.
+const LEGACY_DRILLS_DIR: &str = "/var/lib/quorate/drills";
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Stopping a unit that does not want to, and removing gigabytes.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(180);
+/// The programs of a release and etcd's log take so much of the disk, whatever the database is.
+const OVERHEAD_BYTES: u64 = 288 << 20;
+
+/// A place on a host, there or not.
+#[derive(Clone)]
+pub struct HostScratchDir {
+    host: Arc<Host>,
+    name: String,
+}
+
+impl HostScratchDir {
+    /// The place of this name: letters, digits and `-`.
+    pub fn new(host: Arc<Host>, name: &str) -> Self {
+        Self { host, name: name.to_owned() }
+    }
+
+    /// Whether a database of so many bytes can be brought to life on this host: what its machine is, as releases name it.
+    ///
+    /// # Errors
+    /// `Unfit`, `NoRoom`, `Host`.
+    pub async fn inspect(&self, bytes: u64) -> Result<Arch, TempEtcdError> {
+        let command =
+            Command::script(INSPECT_SCRIPT, &[&self.path(), &self.upload_dir()]).root().deadline(COMMAND_TIMEOUT);
+        let output = self.host.run_ok(command).await?;
+        let text = output.text();
+        evaluate_host(self.host.name(), &text, bytes)
+    }
+
+    /// Makes its directories.
+    ///
+    /// # Errors
+    /// `Host`.
+    pub async fn create(&self) -> Result<(), TempEtcdError> {
+        let login = self.host.login();
+        let command =
+            Command::script(CREATE_SCRIPT, &[&self.path(), &self.upload_dir(), login]).root().deadline(COMMAND_TIMEOUT);
+        self.host.run_ok(command).await?;
+        Ok(())
+    }
+
+    /// Brings a file of the console's machine into the room.
+    ///
+    /// # Errors
+    /// `Host`.
+    pub(crate) async fn upload(&self, local: &Path, file: &str, deadline: Duration) -> Result<(), TempEtcdError> {
+        let (upload_path, to) = (format!("{}/{file}", self.upload_dir()), format!("{}/{file}", self.path()));
+        let bytes = self.host.send_file(local, &upload_path, deadline).await?.to_string();
+        // Between two file systems it is copied.
+        self.host
+            .run_ok(Command::script(ACCEPT_UPLOAD_SCRIPT, &[&upload_path, &bytes, &to]).root().deadline(deadline))
+            .await?;
+        Ok(())
+    }
+
+    /// Ends what runs in it and removes all of it, whatever of it there is.
+    ///
+    /// # Errors
+    /// `Host`: then something of it may still be there.
+    pub async fn clean_up(&self) -> Result<(), TempEtcdError> {
+        self.host.close_tunnel_to_socket(&self.socket()).await;
+        let unit = format!("{}.service", self.unit());
+        let legacy = format!("{LEGACY_DRILLS_DIR}/{}", self.name);
+        let command =
+            Command::script(CLEANUP_SCRIPT, &[&unit, &self.path(), &legacy, &self.upload_dir(), &self.socket_dir()]);
+        self.host.run_ok(command.root().deadline(CLEANUP_TIMEOUT)).await?;
+        Ok(())
+    }
+
+    pub(crate) fn host(&self) -> &Arc<Host> {
+        &self.host
+    }
+
+    pub(crate) fn unit(&self) -> String {
+        format!("quorate-drill-{}", self.name)
+    }
+
+    pub(crate) fn path(&self) -> String {
+        format!("{DRILLS_DIR}/{}", self.name)
+    }
+
+    /// Where its sockets are; systemd makes it with the unit and removes it.
+    pub(crate) fn socket_dir(&self) -> String {
+        format!("/run/{}", self.unit())
+    }
+
+    /// Where it talks to clients.
+    pub(crate) fn socket(&self) -> String {
+        format!("{}/{MEMBER_NAME}:1", self.socket_dir())
+    }
+
+    fn upload_dir(&self) -> String {
+        format!("/var/tmp/{}", self.unit())
+    }
+}
+
+/// What follows from what a host said to `LOOK`. A database needs two and a half times its own size: as it came, as it was restored,
+/// and as it grows while it is read.
+fn evaluate_host(host: &str, output: &str, bytes: u64) -> Result<Arch, TempEtcdError> {
+    let unsuitable = |reason: String| TempEtcdError::UnsuitableHost { host: host.to_owned(), reason };
+    let lines: Vec<&str> = output.lines().map(str::trim).collect();
+    let [machine, scratch_free, upload_free, systemd] = lines.as_slice() else {
+        return Err(unsuitable("cannot parse the host's system information".into()));
+    };
+    let free = |line: &str| -> Option<u64> {
+        let (blocks, size) = line.split_once(' ')?;
+        blocks.parse::<u64>().ok()?.checked_mul(size.parse().ok()?)
+    };
+    let (Some(scratch_free), Some(upload_free)) = (free(scratch_free), free(upload_free)) else {
+        return Err(unsuitable("cannot determine the free disk space".into()));
+    };
+    if *systemd != "systemd" {
+        return Err(unsuitable("systemd is not running; it is required to limit and stop the temporary etcd".into()));
+    }
+    let arch = Arch::from_uname(machine)
+        .ok_or_else(|| unsuitable(format!("etcd has no release for the {machine} architecture")))?;
+    let scratch_needed = (bytes.saturating_mul(5) / 2).saturating_add(OVERHEAD_BYTES);
+    for (directory, free, needed) in
+        [(DRILLS_DIR, scratch_free, scratch_needed), ("/var/tmp", upload_free, bytes.saturating_add(OVERHEAD_BYTES))]
+    {
+        if free < needed {
+            let (host_name, directory) = (host.to_owned(), directory.to_owned());
+            return Err(TempEtcdError::NoSpace { machine: host_name, directory, needed, free });
+        }
+    }
+    Ok(arch)
+}
+
+impl From<RemoteError> for TempEtcdError {
+    fn from(source: RemoteError) -> Self {
+        Self::Host { source }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_needs_a_supported_architecture_systemd_and_free_space() {
+        let output = |machine: &str, scratch_free: u64, upload_free: u64, systemd: &str| {
+            format!("{machine}\n{} 4096\n{} 4096\n{systemd}\n", scratch_free / 4096, upload_free / 4096)
+        };
+        let (database, enough) = (100 << 20, (250 << 20) + OVERHEAD_BYTES);
+        let evaluate = |text: String| evaluate_host("lab1", &text, database).map_err(|error| error.to_string());
+        assert_eq!(evaluate(output("x86_64", enough, enough, "systemd")), Ok(Arch::Amd64));
+        assert_eq!(evaluate(output("aarch64", enough, enough, "systemd")), Ok(Arch::Arm64));
+        let full = evaluate(output("x86_64", enough - 4096, enough, "systemd")).expect_err("too little");
+        assert!(full.contains("on lab1") && full.contains("538 MiB needed in /var/lib/quorate-host/drills"), "{full}");
+        assert!(evaluate(output("x86_64", enough, database, "systemd")).is_err_and(|error| error.contains("/var/tmp")));
+        assert!(evaluate(output("riscv64", enough, enough, "systemd")).is_err_and(|error| error.contains("riscv64")));
+        assert!(evaluate(output("x86_64", enough, enough, "none")).is_err_and(|error| error.contains("systemd")));
+        for bad in ["", "x86_64\n1 4096\nfull\nsystemd", "x86_64\n1\n1 1\nsystemd"] {
+            assert!(evaluate(bad.into()).is_err(), "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn every_script_is_valid_shell() {
+        for script in [INSPECT_SCRIPT, CREATE_SCRIPT, ACCEPT_UPLOAD_SCRIPT, CLEANUP_SCRIPT] {
+            let check = std::process::Command::new("sh").args(["-n", "-c", script]).status().expect("sh runs");
+            assert!(check.success(), "{script}");
+        }
+    }
+}

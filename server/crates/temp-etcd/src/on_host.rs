@@ -1,0 +1,231 @@
+//! A throw-away etcd on a host. Invariant: it has no network; its socket lies where only root makes files, and only the login may connect;
+//! it comes last for processor, disk and memory, so that a member that lives on that host does not feel it. All of it is one transient unit
+//! with an end of its own, which takes the database with it: a console that is lost costs the host no more than that.
+
+use crate::{
+    error::TempEtcdError,
+    host_scratch_dir::HostScratchDir,
+    leases,
+    local::{MEMBER_NAME, error_line, etcd_arguments, exit_message, probe},
+};
+use quorate_domain::{json_u64::JsonU64, version::Version};
+use quorate_etcd::{Access, EtcdError, MemberClient, MemberEndpoint};
+use quorate_remote::{Command, releases::Release};
+use std::{path::Path, time::Duration};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
+
+/// $1 room, $2 unit, $3 seconds, $4 digest of the archive, then what the unit runs in the room. Nothing of it holds what systemd would
+/// expand.
+const START_SCRIPT: &str = r#"set -eu
+umask 077
+room=$1 unit=$2 limit=$3 sum=$4
+shift 4
+echo "$sum  $room/etcd.tar.gz" | sha256sum --check --strict --quiet - >&2
+cat >"$room/run" <<'END'
+set -eu
+umask 077
+room=$1 sockets=$2 name=$3 sealed=$4
+shift 4
+cd "$room"
+exec >log 2>&1 </dev/null
+mkdir bin
+tar --extract --gzip --no-same-owner --strip-components=1 --directory bin --file etcd.tar.gz
+rm -f etcd.tar.gz
+restorer=bin/etcdutl
+[ -x "$restorer" ] || restorer=bin/etcdctl
+skip=--skip-hash-check
+[ "$sealed" = no ] || skip=
+ETCDCTL_API=3 "$restorer" snapshot restore snapshot.db --data-dir=data --name="$name" \
+  --initial-cluster="$name=unix://$name:2" --initial-advertise-peer-urls="unix://$name:2" $skip
+rm -f snapshot.db
+: >restored
+cd "$sockets"
+exec "$room/bin/etcd" --data-dir="$room/data" "$@"
+END
+systemd-run --unit="$unit" --collect --quiet --no-block \
+  --description='Quorate restore drill' \
+  --property=RuntimeMaxSec="$limit" --property=KillSignal=SIGKILL --property=TimeoutStopSec=60 \
+  --property=ExecStopPost="/bin/rm -rf $room/data $room/bin $room/snapshot.db $room/etcd.tar.gz" \
+  --property=RuntimeDirectory="$unit" --property=RuntimeDirectoryMode=0711 \
+  --property=PrivateNetwork=yes --property=NoNewPrivileges=yes --property=CapabilityBoundingSet= \
+  --property=ProtectSystem=strict --property=ReadWritePaths="$room" --property=ProtectHome=yes \
+  --property=CPUWeight=10 --property=IOWeight=10 --property=IOSchedulingClass=idle --property=Nice=19 \
+  --property=OOMScoreAdjust=1000 \
+  -- /bin/sh "$room/run" "$room" "$@"
+"#;
+
+/// $1 room, $2 unit, $3 socket, $4 login, $5 how often it looks. Says how far it is: `up`, `waits`, or why it ended.
+const WAIT_SCRIPT: &str = r#"n=0
+while [ $n -lt "$5" ]; do
+  if [ -S "$3" ]; then
+    chown -- "$4:" "$3" && echo up
+    exit
+  fi
+  if [ $((n % 5)) = 4 ]; then
+    case $(systemctl show -p ActiveState -p Job "$2.service") in
+      *ActiveState=activ*|*Job=[1-9]*) ;;
+      *)
+        if [ -e "$1/restored" ]; then echo started; else echo restoring; fi
+        tail -c 4096 -- "$1/log" 2>/dev/null
+        exit 0
+        ;;
+    esac
+  fi
+  n=$((n + 1))
+  sleep 0.1
+done
+echo waits
+"#;
+
+/// How often `WAIT` looks before it answers, and how long that may take.
+const POLLS_PER_WAIT: &str = "100";
+const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long it may take to answer once its socket is there: it listens before it has read what it has.
+const READY_TIMEOUT: Duration = Duration::from_secs(300);
+/// A hardened sshd may forward ports and no sockets.
+const FORWARDING_DISABLED: &str =
+    "sshd does not allow Unix socket forwarding: check AllowStreamLocalForwarding in sshd_config";
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A release's archive on the console's machine.
+#[derive(Clone, Debug)]
+pub struct ReleaseArchive {
+    /// Which.
+    pub version: Version,
+    /// Its archive, verified.
+    pub release: Release,
+}
+
+/// A throw-away etcd on a host. It goes with its room ([`HostRoom::clear`]); dropping it only ends the talk with it.
+pub struct HostTempEtcd {
+    client: MemberClient,
+    revision: JsonU64,
+    /// Ends with it.
+    _lease_renewer: JoinSet<()>,
+}
+
+impl HostTempEtcd {
+    /// Brings a database of the console's machine and the programs into the room, restores it there and starts etcd with it. `limit`:
+    /// after that the unit ends by itself. `sealed`, `access`: as for [`crate::Throwaway::restore`].
+    ///
+    /// # Errors
+    /// [`ThrowawayError`]. Then, and when the future is dropped, the room is as it is: the caller clears it.
+    pub async fn restore(
+        scratch_dir: &HostScratchDir,
+        database: &Path,
+        archive: &ReleaseArchive,
+        has_checksum: bool,
+        access: &Access,
+        limit: Duration,
+    ) -> Result<Self, TempEtcdError> {
+        scratch_dir.upload(&archive.release.path, "etcd.tar.gz", limit).await?;
+        scratch_dir.upload(database, "snapshot.db", limit).await?;
+        start(scratch_dir, archive, has_checksum, limit).await?;
+        let socket = scratch_dir.socket();
+        wait_for_socket(scratch_dir, &socket, archive.version, Instant::now() + limit).await?;
+        let local_socket = scratch_dir.host().tunnel_to_socket(&socket).await?;
+        let endpoint = MemberEndpoint::unix("http://localhost", local_socket).with_access(access.without_tls());
+        let (client, revision) = wait_until_ready(scratch_dir, &endpoint, archive.version).await?;
+        let mut lease_renewer = JoinSet::new();
+        lease_renewer.spawn(leases::keep_alive(client.clone()));
+        Ok(Self { client, revision, _lease_renewer: lease_renewer })
+    }
+
+    /// Talks to it; does not keep it.
+    pub fn client(&self) -> &MemberClient {
+        &self.client
+    }
+
+    /// The revision that it began with, which is the snapshot's.
+    pub fn revision(&self) -> JsonU64 {
+        self.revision
+    }
+}
+
+async fn start(
+    scratch_dir: &HostScratchDir,
+    archive: &ReleaseArchive,
+    has_checksum: bool,
+    limit: Duration,
+) -> Result<(), TempEtcdError> {
+    let (path, unit, seconds) = (scratch_dir.path(), scratch_dir.unit(), limit.as_secs().max(1).to_string());
+    let (sockets, has_checksum) = (scratch_dir.socket_dir(), if has_checksum { "yes" } else { "no" });
+    let (client, peer) = (format!("unix://{MEMBER_NAME}:1"), format!("unix://{MEMBER_NAME}:2"));
+    let script_args = [path.as_str(), &unit, &seconds, &archive.release.sha256, &sockets, MEMBER_NAME, has_checksum];
+    let start = Command::script(START_SCRIPT, &script_args).args(etcd_arguments(&client, &peer));
+    scratch_dir.host().run_ok(start.root().deadline(COMMAND_TIMEOUT)).await?;
+    Ok(())
+}
+
+/// Waits until the socket is there.
+async fn wait_for_socket(
+    scratch_dir: &HostScratchDir,
+    socket: &str,
+    version: Version,
+    deadline: Instant,
+) -> Result<(), TempEtcdError> {
+    let (path, unit, login) = (scratch_dir.path(), scratch_dir.unit(), scratch_dir.host().login());
+    loop {
+        let wait =
+            Command::script(WAIT_SCRIPT, &[&path, &unit, socket, login, POLLS_PER_WAIT]).root().deadline(WAIT_TIMEOUT);
+        let output = scratch_dir.host().run_ok(wait).await?;
+        let text = output.text();
+        let (state, log) = text.split_once('\n').unwrap_or((text.trim(), ""));
+        match state {
+            "up" => return Ok(()),
+            "waits" if Instant::now() < deadline => {}
+            "waits" => return Err(TempEtcdError::NotReady { version, reason: "timed out".into() }),
+            // It is the first to go where memory is short.
+            _ if error_line(log).is_none() => {
+                return Err(TempEtcdError::NotReady { version, reason: exit_message(log) });
+            }
+            "started" => return Err(TempEtcdError::StartFailed { version, output: exit_message(log) }),
+            _ => return Err(TempEtcdError::SnapshotRejected { version, output: exit_message(log) }),
+        }
+    }
+}
+
+/// Waits until it answers through its socket; its revision then.
+async fn wait_until_ready(
+    scratch_dir: &HostScratchDir,
+    endpoint: &MemberEndpoint,
+    version: Version,
+) -> Result<(MemberClient, JsonU64), TempEtcdError> {
+    let not_ready = |error: EtcdError| TempEtcdError::NotReady { version, reason: error.to_string() };
+    let client = MemberClient::connect(endpoint).map_err(not_ready)?;
+    let deadline = Instant::now() + READY_TIMEOUT;
+    loop {
+        match probe(&client).await {
+            Ok(revision) => return Ok((client, revision)),
+            Err(source) if source.is_auth_error() => return Err(TempEtcdError::Login { source }),
+            Err(error) if deadline <= Instant::now() => return Err(not_ready(error)),
+            Err(_) => {
+                let tunnel_problem = scratch_dir.host().tunnel_to_socket_problem(&scratch_dir.socket());
+                if tunnel_problem.is_some_and(|problem| problem.contains("prohibited")) {
+                    let host = scratch_dir.host().name().to_owned();
+                    return Err(TempEtcdError::UnsuitableHost { host, reason: FORWARDING_DISABLED.into() });
+                }
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scripts_and_the_embedded_script_are_valid_shell() {
+        let (_, rest) = START_SCRIPT.split_once("<<'END'\n").expect("a script inside");
+        let (embedded, _) = rest.split_once("\nEND\n").expect("its end");
+        for script in [START_SCRIPT, WAIT_SCRIPT, embedded] {
+            let check = std::process::Command::new("sh").args(["-n", "-c", script]).status().expect("sh runs");
+            assert!(check.success(), "{script}");
+        }
+    }
+}

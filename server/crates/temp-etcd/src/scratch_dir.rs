@@ -1,0 +1,250 @@
+//! The directory that a throw-away etcd lives in, with the file that it is restored from. Invariant: its mode is 0700, it goes
+//! with its value, and no process that runs in it outlives it. A process is known to be one of these by its working directory
+//! and its program together, so nothing needs to be written down before it starts, and no other process is ever ended.
+
+use crate::error::TempEtcdError;
+use nix::{
+    sys::{
+        signal::{Signal, kill},
+        statvfs::statvfs,
+    },
+    unistd::Pid,
+};
+use rand::Rng;
+use std::{
+    fs::{self, DirBuilder},
+    io,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use tokio::task::spawn_blocking;
+
+/// What rooms' names start with; nothing else below their directory is ever touched.
+const PREFIX: &str = "t-";
+/// The programs that run in rooms, and the one that becomes them.
+const PROGRAMS: [&[u8]; 4] = [b"etcd", b"etcdutl", b"etcdctl", b"nice"];
+/// etcd's log takes so much of the disk before anything is written to it.
+const WAL_BYTES: u64 = 192 << 20;
+/// How often a room is looked at whose processes were ended, and how long in between.
+const MAX_POLLS: u32 = 500;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A room.
+#[derive(Debug)]
+pub struct ScratchDir {
+    path: PathBuf,
+}
+
+impl ScratchDir {
+    /// A new one below a directory, which is made if it is not there.
+    ///
+    /// # Errors
+    /// `Local`.
+    pub fn new(parent: &Path) -> Result<Self, TempEtcdError> {
+        let mut builder = DirBuilder::new();
+        builder.recursive(true).mode(0o700);
+        builder.create(parent).map_err(TempEtcdError::local("cannot create", parent))?;
+        // As the kernel names it, so that processes in it are found.
+        let parent = parent.canonicalize().map_err(TempEtcdError::local("cannot read", parent))?;
+        let path = parent.join(format!("{PREFIX}{}", hex::encode(rand::rng().random::<[u8; 8]>())));
+        builder.recursive(false).create(&path).map_err(TempEtcdError::local("cannot create", &path))?;
+        Ok(Self { path })
+    }
+
+    /// Whether a database of so many bytes fits in twice, once as it comes and once restored.
+    ///
+    /// # Errors
+    /// `NoRoom`, `Local`.
+    pub fn check_space_for_restore(&self, bytes: u64) -> Result<(), TempEtcdError> {
+        self.check_space(bytes.saturating_mul(2).saturating_add(WAL_BYTES))
+    }
+
+    /// Whether so many bytes fit in, on their way to a host.
+    ///
+    /// # Errors
+    /// `NoRoom`, `Local`.
+    pub fn check_space(&self, needed: u64) -> Result<(), TempEtcdError> {
+        let disk = statvfs(&self.path)
+            .map_err(|error| TempEtcdError::local("cannot check the free space in", &self.path)(error.into()))?;
+        let free = disk.blocks_available().saturating_mul(disk.fragment_size());
+        if needed <= free {
+            return Ok(());
+        }
+        let directory = self.path.parent().unwrap_or(&self.path).display().to_string();
+        Err(TempEtcdError::NoSpace { machine: "the console's machine".into(), directory, needed, free })
+    }
+
+    /// Where the database belongs that is to be restored.
+    pub fn database(&self) -> PathBuf {
+        self.path.join("snapshot.db")
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The room's own name, which no other one has.
+    pub(crate) fn name(&self) -> String {
+        self.path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default()
+    }
+
+    /// Ends what runs in it and removes it; the same as dropping it, for whoever wants to know that it is gone.
+    ///
+    /// # Errors
+    /// `Local`.
+    pub async fn clean_up(mut self) -> Result<(), TempEtcdError> {
+        let path = std::mem::take(&mut self.path);
+        let display_path = path.clone();
+        let result = spawn_blocking(move || remove_with_processes(&path))
+            .await
+            .unwrap_or_else(|error| Err(io::Error::other(error)));
+        result.map_err(TempEtcdError::local("cannot remove", &display_path))
+    }
+}
+
+impl Drop for ScratchDir {
+    fn drop(&mut self) {
+        let path = std::mem::take(&mut self.path);
+        if path.as_os_str().is_empty() {
+            return;
+        }
+        // Gigabytes take a moment to go, and nobody waits for that.
+        std::thread::spawn(move || {
+            if let Err(error) = remove_with_processes(&path) {
+                tracing::warn!(path = %path.display(), %error, "cannot remove the directory of a temporary etcd");
+            }
+        });
+    }
+}
+
+/// Ends and removes what a console left below `below` that was killed; how many rooms that were. To be called before the first
+/// room is made.
+///
+/// # Errors
+/// `Local`.
+pub async fn clean_up_leftovers(parent: &Path) -> Result<usize, TempEtcdError> {
+    let parent = parent.to_owned();
+    let display_path = parent.clone();
+    let result = spawn_blocking(move || clean_up_leftovers_blocking(&parent))
+        .await
+        .unwrap_or_else(|error| Err(io::Error::other(error)));
+    result.map_err(TempEtcdError::local("cannot clean up", &display_path))
+}
+
+fn clean_up_leftovers_blocking(parent: &Path) -> io::Result<usize> {
+    let parent = match parent.canonicalize() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
+        parent => parent?,
+    };
+    // Also those whose directory somebody removed meanwhile.
+    kill_processes(&|cwd| cwd.parent() == Some(&parent) && is_scratch_dir(cwd));
+    let mut removed = 0;
+    for entry in fs::read_dir(&parent)? {
+        let path = entry?.path();
+        if is_scratch_dir(&path) {
+            remove_with_processes(&path)?;
+            removed += 1;
+        }
+    }
+    Ok(removed)
+}
+
+fn is_scratch_dir(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(PREFIX.as_bytes()))
+}
+
+fn remove_with_processes(path: &Path) -> io::Result<()> {
+    kill_processes(&|cwd| cwd == path);
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Kills the programs whose working directory is `ours`, and waits until there is none; a few seconds at most.
+fn kill_processes(is_target: &dyn Fn(&Path) -> bool) {
+    for _ in 0..MAX_POLLS {
+        let pids = find_processes(is_target);
+        if pids.is_empty() {
+            return;
+        }
+        for pid in pids {
+            // It can only be gone already.
+            let _ = kill(pid, Signal::SIGKILL);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn find_processes(is_target: &dyn Fn(&Path) -> bool) -> Vec<Pid> {
+    let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
+    let matching_pid = |entry: fs::DirEntry| {
+        let pid = entry.file_name().to_str()?.parse::<i32>().ok()?;
+        // Those of other users do not tell, and one that has ended has none any more.
+        let cwd = fs::read_link(entry.path().join("cwd")).ok()?;
+        // Not `cmdline`: it reads as empty while a killed process is still releasing its files.
+        let name = fs::read(entry.path().join("comm")).ok()?;
+        (is_target(&cwd) && PROGRAMS.contains(&name.trim_ascii_end())).then(|| Pid::from_raw(pid))
+    };
+    entries.flatten().filter_map(matching_pid).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::{
+        os::unix::fs::PermissionsExt,
+        process::{Command, Stdio},
+    };
+
+    #[tokio::test]
+    async fn scratch_dirs_are_private_and_cleanup_spares_other_files() {
+        let parent = tempfile::tempdir().expect("a directory");
+        let (first, second) =
+            (ScratchDir::new(parent.path()).expect("room"), ScratchDir::new(parent.path()).expect("room"));
+        assert_ne!(first.name(), second.name());
+        assert_eq!(first.path().metadata().expect("there").permissions().mode() & 0o777, 0o700);
+        fs::write(first.database(), "x").expect("write");
+        fs::write(parent.path().join("kept"), "x").expect("write");
+        first.check_space_for_restore(1).expect("a byte fits");
+        assert!(matches!(first.check_space_for_restore(u64::MAX / 2), Err(TempEtcdError::NoSpace { .. })));
+        let path = first.path().to_owned();
+        first.clean_up().await.expect("cleared");
+        assert!(!path.exists() && second.path().exists());
+        // What a killed console leaves.
+        std::mem::forget(second);
+        assert_eq!(clean_up_leftovers(parent.path()).await.expect("swept"), 1);
+        let remaining: Vec<_> =
+            fs::read_dir(parent.path()).expect("read").flatten().map(|entry| entry.file_name()).collect();
+        assert_eq!(remaining, ["kept"]);
+        assert_eq!(clean_up_leftovers(&parent.path().join("nowhere")).await.expect("nothing to sweep"), 0);
+    }
+
+    #[test]
+    fn unrelated_process_in_a_scratch_dir_is_not_killed() {
+        let parent = tempfile::tempdir().expect("a directory");
+        let scratch_dir = ScratchDir::new(parent.path()).expect("room");
+        // Each waits for a line that never comes.
+        let spawn_blocked = |program: &Path| {
+            let mut command = Command::new(program);
+            command.args(["-c", "echo; read nothing"]).current_dir(scratch_dir.path());
+            let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a shell");
+            // `spawn` can return before the process has its new name.
+            io::Read::read_exact(child.stdout.as_mut().expect("piped"), &mut [0]).expect("started");
+            child
+        };
+        let mut shell = spawn_blocked(Path::new("sh"));
+        assert_eq!(find_processes(&|cwd| cwd == scratch_dir.path()), []);
+        let etcd = scratch_dir.path().join("etcd");
+        std::os::unix::fs::symlink("/bin/sh", &etcd).expect("link");
+        let mut fake_etcd = spawn_blocked(&etcd);
+        let pid = |child: &std::process::Child| Pid::from_raw(i32::try_from(child.id()).expect("a pid"));
+        assert_eq!(find_processes(&|cwd| cwd == scratch_dir.path()), [pid(&fake_etcd)]);
+        kill_processes(&|cwd| cwd == scratch_dir.path());
+        assert!(!fake_etcd.wait().expect("reaped").success());
+        assert!(shell.try_wait().expect("asked").is_none(), "it still runs");
+        shell.kill().expect("killed");
+        shell.wait().expect("reaped");
+    }
+}

@@ -1,0 +1,210 @@
+//! Snapshots of real clusters brought to life by real etcds. Invariant: nothing here asserts how long a thing took.
+
+use quorate_domain::{json_u64::JsonU64, version::Version};
+use quorate_etcd::{Access, ContentAt, GuardedTxn, MemberClient, PutLease, Range, RangeEnd, Write, content};
+use quorate_temp_etcd::{Binaries, ScratchDir, TempEtcd, TempEtcdError, clean_up_leftovers};
+use quorate_testkit::{
+    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd, VERSION, etcd_binary},
+    until::until,
+};
+use std::{
+    fs,
+    os::unix::fs::{PermissionsExt, symlink},
+    path::{Path, PathBuf},
+};
+use tempfile::TempDir;
+
+fn binaries(version: &str) -> Binaries {
+    let directory = etcd_binary(version).parent().expect("a directory").to_owned();
+    Binaries::in_directory(version.parse::<Version>().expect("a version"), directory)
+}
+
+async fn put(client: &MemberClient, key: &str, value: &[u8], lease: PutLease) {
+    let write = Write::Put { key: key.into(), value: value.into(), lease };
+    client.guarded_txn(&GuardedTxn { guards: Vec::new(), writes: vec![write] }, CALL_TIMEOUT).await.expect("put");
+}
+
+/// The whole snapshot of a small cluster.
+async fn snapshot(client: &MemberClient) -> Vec<u8> {
+    let result = client.call(SETTLE_TIMEOUT, async |etcd| {
+        let (mut stream, mut bytes) = (etcd.maintenance_client().snapshot().await?, Vec::new());
+        while let Some(part) = stream.message().await? {
+            bytes.extend_from_slice(part.blob());
+        }
+        Ok(bytes)
+    });
+    result.await.expect("a snapshot")
+}
+
+/// A room with a snapshot in it.
+fn scratch_dir_with(parent: &TempDir, bytes: &[u8]) -> ScratchDir {
+    let scratch_dir = ScratchDir::new(parent.path()).expect("a room");
+    fs::write(scratch_dir.database(), bytes).expect("write the snapshot");
+    scratch_dir
+}
+
+fn entry_count(parent: &TempDir) -> usize {
+    fs::read_dir(parent.path()).expect("read").count()
+}
+
+/// Processes that run in a room.
+fn processes_in(parent: &TempDir) -> Vec<PathBuf> {
+    let parent = parent.path().canonicalize().expect("there");
+    let cwd = |entry: fs::DirEntry| fs::read_link(entry.path().join("cwd")).ok().filter(|cwd| cwd.starts_with(&parent));
+    fs::read_dir("/proc").expect("proc").flatten().filter_map(cwd).collect()
+}
+
+async fn content_of(etcd: &TempEtcd) -> ContentAt {
+    content(etcd.client(), Some(etcd.revision())).await.expect("its content")
+}
+
+#[tokio::test]
+async fn temp_etcd_has_the_snapshot_content_and_keeps_leases_alive() {
+    for version in [VERSION, "3.5.30"] {
+        let (cluster, parent) = (EtcdCluster::start_version(version, 1).await, TempDir::new().expect("a directory"));
+        let client = cluster.client(0);
+        for n in 0..200 {
+            put(&client, &format!("/keys/{:02}", n % 90), &[b'x'; 700], PutLease::None).await;
+        }
+        let lease = client.grant_lease(5, CALL_TIMEOUT).await.expect("a lease");
+        put(&client, "/leased", b"stays", PutLease::Id(lease)).await;
+        let (live, bytes) = (content(&client, None).await.expect("content"), snapshot(&client).await);
+        put(&client, "/later", b"is not in it", PutLease::None).await;
+
+        let scratch_dir = scratch_dir_with(&parent, &bytes);
+        let mut etcd =
+            TempEtcd::restore(scratch_dir, &binaries(version), true, &Access::default()).await.expect("restored");
+        assert_eq!((content_of(&etcd).await, live.content.keys), (live, JsonU64(91)), "{version}");
+        assert!(etcd.is_running() && entry_count(&parent) == 1);
+        let scratch_dir = fs::read_dir(parent.path()).expect("read").flatten().next().expect("the room").path();
+        assert!(!scratch_dir.join("snapshot.db").exists(), "one copy is enough");
+        // The seconds that a lease has left go down, and rise only when somebody keeps it alive.
+        let mut previous_ttl = i64::MAX;
+        until(SETTLE_TIMEOUT, "the lease is kept alive", async || {
+            let ttl = etcd.client().lease(lease, true, CALL_TIMEOUT).await.expect("the lease").ttl;
+            std::mem::replace(&mut previous_ttl, ttl) < ttl
+        })
+        .await;
+        etcd.stop().await.expect("ended");
+        assert_eq!((entry_count(&parent), processes_in(&parent)), (0, vec![]));
+    }
+}
+
+#[tokio::test]
+async fn restores_an_empty_cluster_and_cleans_up_on_drop() {
+    let (cluster, parent) = (EtcdCluster::start(1).await, TempDir::new().expect("a directory"));
+    let bytes = snapshot(&cluster.client(0)).await;
+    let etcd = TempEtcd::restore(scratch_dir_with(&parent, &bytes), &binaries(VERSION), true, &Access::default()).await;
+    let etcd = etcd.expect("restored");
+    assert_eq!(content_of(&etcd).await.content.keys, JsonU64(0));
+    let all = Range { end: RangeEnd::Last, ..Range::default() };
+    put(etcd.client(), "/a", b"b", PutLease::None).await;
+    assert_eq!(etcd.client().range(&all, CALL_TIMEOUT).await.expect("keys").count, 1);
+    drop(etcd);
+    until(SETTLE_TIMEOUT, "all of it is gone", async || entry_count(&parent) == 0 && processes_in(&parent).is_empty())
+        .await;
+}
+
+#[tokio::test]
+async fn startup_cleanup_removes_leftovers_of_a_crashed_console() {
+    let (cluster, parent) = (EtcdCluster::start(1).await, TempDir::new().expect("a directory"));
+    let bytes = snapshot(&cluster.client(0)).await;
+    let restored =
+        TempEtcd::restore(scratch_dir_with(&parent, &bytes), &binaries(VERSION), true, &Access::default()).await;
+    let etcd = restored.expect("restored");
+    let client = etcd.client().clone();
+    // Nobody cleans up.
+    std::mem::forget(etcd);
+    assert_eq!(processes_in(&parent).len(), 1);
+    assert_eq!(clean_up_leftovers(parent.path()).await.expect("swept"), 1);
+    assert_eq!((entry_count(&parent), processes_in(&parent)), (0, vec![]));
+    assert!(client.status(CALL_TIMEOUT).await.is_err());
+}
+
+#[tokio::test]
+async fn damaged_snapshot_is_rejected_with_etcds_error() {
+    let (cluster, parent) = (EtcdCluster::start(1).await, TempDir::new().expect("a directory"));
+    put(&cluster.client(0), "/a", &[7; 5000], PutLease::None).await;
+    let intact = snapshot(&cluster.client(0)).await;
+    let mut flipped = intact.clone();
+    let middle = intact.len() / 2;
+    flipped[middle] ^= 1;
+    let without_checksum = intact[..intact.len() - 32].to_vec();
+    for (case, bytes) in [("flipped", &flipped), ("cut", &intact[..middle].to_vec()), ("copied", &without_checksum)] {
+        let restored =
+            TempEtcd::restore(scratch_dir_with(&parent, bytes), &binaries(VERSION), true, &Access::default()).await;
+        match restored.err() {
+            Some(TempEtcdError::SnapshotRejected { output, .. }) => {
+                assert!(output.contains("sha256") || output.contains("hash"), "{case}: {output}")
+            }
+            other => panic!("{case}: {other:?}"),
+        }
+    }
+    let empty = TempEtcd::restore(scratch_dir_with(&parent, &[]), &binaries(VERSION), false, &Access::default()).await;
+    assert!(matches!(empty.err(), Some(TempEtcdError::SnapshotRejected { .. } | TempEtcdError::StartFailed { .. })));
+    let copied =
+        TempEtcd::restore(scratch_dir_with(&parent, &without_checksum), &binaries(VERSION), false, &Access::default())
+            .await;
+    assert_eq!(content_of(&copied.expect("a copied database is good too")).await.content.keys, JsonU64(1));
+    until(SETTLE_TIMEOUT, "all rooms are gone", async || entry_count(&parent) == 0 && processes_in(&parent).is_empty())
+        .await;
+}
+
+#[tokio::test]
+async fn failure_to_run_the_binaries_does_not_reject_the_snapshot() {
+    let (cluster, parent) = (EtcdCluster::start(1).await, TempDir::new().expect("a directory"));
+    let bytes = snapshot(&cluster.client(0)).await;
+    let no_threads = "#!/bin/sh\necho 'runtime: failed to create new OS thread' >&2\nexit 2\n";
+    for broken in ["etcdutl", "etcd"] {
+        // As below a directory from which nothing may be executed, and where a limit is reached.
+        for (text, mode) in [("", 0o600), (no_threads, 0o700)] {
+            let bin_dir = TempDir::new().expect("a directory");
+            for name in ["etcdutl", "etcd"] {
+                let program = bin_dir.path().join(name);
+                if name == broken {
+                    fs::write(&program, text).expect("written");
+                    fs::set_permissions(&program, fs::Permissions::from_mode(mode)).expect("its mode");
+                } else {
+                    symlink(etcd_binary(VERSION).with_file_name(name), &program).expect("a link");
+                }
+            }
+            let binaries = Binaries::in_directory(VERSION.parse::<Version>().expect("a version"), bin_dir.path());
+            let restored =
+                TempEtcd::restore(scratch_dir_with(&parent, &bytes), &binaries, true, &Access::default()).await;
+            let error = restored.err().expect("it does not run");
+            assert!(
+                matches!(error, TempEtcdError::NotReady { .. }) && !error.is_snapshot_rejected(),
+                "{broken} {mode:o}: {error:?}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn snapshot_with_auth_enabled_needs_the_cluster_login() {
+    let (cluster, parent) = (SecuredEtcd::start().await, TempDir::new().expect("a directory"));
+    cluster.enable_auth().await;
+    let credentials = cluster.root_credentials();
+    let client = cluster.client(&credentials);
+    put(&client, "/a", b"b", PutLease::None).await;
+    let bytes = snapshot(&client).await;
+    let without_login =
+        TempEtcd::restore(scratch_dir_with(&parent, &bytes), &binaries(VERSION), true, &Access::default()).await;
+    assert!(matches!(without_login.err(), Some(TempEtcdError::Login { .. })));
+    let access = credentials.access().expect("fits");
+    let etcd = TempEtcd::restore(scratch_dir_with(&parent, &bytes), &binaries(VERSION), true, &access)
+        .await
+        .expect("restored");
+    assert_eq!(content_of(&etcd).await.content.keys, JsonU64(1));
+}
+
+#[tokio::test]
+async fn works_in_a_path_longer_than_the_socket_limit() {
+    let (cluster, parent) = (EtcdCluster::start(1).await, TempDir::new().expect("a directory"));
+    let bytes = snapshot(&cluster.client(0)).await;
+    let deep: &Path = &parent.path().join("a directory with blanks, deep down below".repeat(4));
+    let scratch_dir = ScratchDir::new(deep).expect("a room");
+    fs::write(scratch_dir.database(), bytes).expect("write");
+    let etcd = TempEtcd::restore(scratch_dir, &binaries(VERSION), true, &Access::default()).await.expect("restored");
+    assert_eq!(content_of(&etcd).await.content.keys, JsonU64(0));
+}

@@ -1,0 +1,127 @@
+//! The wires between peers. Invariant: every member advertises a port of this proxy, so its connections to and from
+//! the others can be cut without privileges. etcd names itself in each raft request (`X-Server-From`): that is how a
+//! connection's origin is known.
+
+use quorate_domain::MemberId;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::{Arc, Mutex, PoisonError},
+};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+    sync::watch,
+    task::JoinSet,
+};
+
+const SENDER_HEADER: &[u8] = b"X-Server-From: ";
+
+/// All wires of one cluster; they end with it.
+pub(super) struct PeerProxy {
+    /// Peer URLs of the members that are cut off.
+    isolated: Arc<watch::Sender<BTreeSet<String>>>,
+    peer_urls: Arc<Mutex<BTreeMap<MemberId, String>>>,
+    listeners: Mutex<JoinSet<()>>,
+}
+
+impl PeerProxy {
+    pub fn new() -> Self {
+        Self {
+            isolated: Arc::new(watch::Sender::new(BTreeSet::new())),
+            peer_urls: Arc::default(),
+            listeners: Mutex::default(),
+        }
+    }
+
+    /// Tells which member advertises `peer_url`.
+    pub fn register(&self, id: MemberId, peer_url: &str) {
+        self.peer_urls.lock().unwrap_or_else(PoisonError::into_inner).insert(id, peer_url.to_owned());
+    }
+
+    pub fn isolate(&self, peer_url: &str) {
+        self.isolated.send_modify(|isolated| _ = isolated.insert(peer_url.to_owned()));
+    }
+
+    pub fn heal(&self, peer_url: &str) {
+        self.isolated.send_modify(|isolated| _ = isolated.remove(peer_url));
+    }
+
+    /// Opens `port` in front of `upstream` and returns the peer URL to advertise.
+    pub async fn listen(&self, port: SocketAddr, upstream: SocketAddr) -> String {
+        let listener = TcpListener::bind(port).await.expect("a loopback port");
+        let url = format!("http://{port}");
+        let (isolated, peer_urls, to) = (self.isolated.clone(), self.peer_urls.clone(), url.clone());
+        let serve = async move {
+            let mut connections = JoinSet::new();
+            while let Ok((inbound, _)) = listener.accept().await {
+                let connection = PeerConnection { to: to.clone(), from: None, peer_urls: peer_urls.clone() };
+                connections.spawn(connection.forward(inbound, upstream, isolated.subscribe()));
+                while connections.try_join_next().is_some() {}
+            }
+        };
+        self.listeners.lock().unwrap_or_else(PoisonError::into_inner).spawn(serve);
+        url
+    }
+}
+
+/// One connection from a peer to another.
+struct PeerConnection {
+    to: String,
+    from: Option<String>,
+    peer_urls: Arc<Mutex<BTreeMap<MemberId, String>>>,
+}
+
+impl PeerConnection {
+    /// Carries bytes both ways until either end closes or the wire is cut.
+    async fn forward(
+        mut self,
+        mut inbound: TcpStream,
+        upstream: SocketAddr,
+        mut isolated: watch::Receiver<BTreeSet<String>>,
+    ) {
+        if self.is_partitioned(&isolated.borrow()) {
+            return;
+        }
+        let Ok(mut outbound) = TcpStream::connect(upstream).await else { return };
+        let (mut request, mut reply) = (vec![0; 32 << 10], vec![0; 32 << 10]);
+        loop {
+            tokio::select! {
+                read = inbound.read(&mut request) => {
+                    let Ok(n @ 1..) = read else { return };
+                    self.detect_sender(&request[..n]);
+                    if self.is_partitioned(&isolated.borrow()) || outbound.write_all(&request[..n]).await.is_err() {
+                        return;
+                    }
+                }
+                read = outbound.read(&mut reply) => {
+                    let Ok(n @ 1..) = read else { return };
+                    if inbound.write_all(&reply[..n]).await.is_err() {
+                        return;
+                    }
+                }
+                changed = isolated.changed() => {
+                    if changed.is_err() || self.is_partitioned(&isolated.borrow()) {
+                        return;
+                    }
+                }
+            }
+        }
+    }
+
+    fn is_partitioned(&self, isolated: &BTreeSet<String>) -> bool {
+        isolated.contains(&self.to) || self.from.as_ref().is_some_and(|from| isolated.contains(from))
+    }
+
+    fn detect_sender(&mut self, bytes: &[u8]) {
+        let Some(offset) = bytes.windows(SENDER_HEADER.len()).position(|w| w == SENDER_HEADER) else { return };
+        let id: String = bytes[offset + SENDER_HEADER.len()..]
+            .iter()
+            .take_while(|b| b.is_ascii_hexdigit())
+            .map(|&b| char::from(b))
+            .collect();
+        if let Ok(id) = id.parse::<MemberId>() {
+            self.from = self.peer_urls.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
+        }
+    }
+}

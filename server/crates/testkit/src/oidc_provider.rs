@@ -1,0 +1,120 @@
+//! A real OpenID Connect provider (`end2end/lib/provider.mjs`), and a person who logs in at it as a browser would. Invariant: it
+//! ends with its value; what its people are in is what it was told last.
+
+use reqwest::{Client, Response, Url, redirect::Policy};
+use serde_json::Value;
+use std::{path::Path, process::Stdio, time::Duration};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
+    process::{Child, ChildStdin, ChildStdout, Command},
+};
+
+/// What the provider calls its one client.
+pub const CLIENT_ID: &str = "quorate";
+/// The client's secret.
+pub const CLIENT_SECRET: &str = "a-secret-that-is-not-told";
+/// More steps than any login takes.
+const MAX_REDIRECTS: usize = 20;
+
+/// A running provider.
+pub struct Provider {
+    /// How it calls itself.
+    pub issuer: String,
+    stdin: ChildStdin,
+    stdout_lines: Lines<BufReader<ChildStdout>>,
+    child: Child,
+}
+
+impl Provider {
+    /// One that sends people back to `redirect_uri`.
+    ///
+    /// # Panics
+    /// Node or its modules are missing (`end2end/setup/tools.sh node-modules` brings them).
+    pub async fn start(redirect_uri: &str) -> Self {
+        let end2end = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../end2end");
+        let modules = end2end.join("node_modules/oidc-provider");
+        assert!(modules.exists(), "the provider is not installed: end2end/setup/tools.sh node-modules");
+        let mut child = Command::new("node")
+            .arg(end2end.join("lib/provider.mjs").canonicalize().expect("the provider's script"))
+            .arg(redirect_uri)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()
+            .expect("node starts");
+        let (stdin, stdout) = (child.stdin.take().expect("piped"), child.stdout.take().expect("piped"));
+        let mut stdout_lines = BufReader::new(stdout).lines();
+        let line = tokio::time::timeout(Duration::from_secs(20), stdout_lines.next_line()).await;
+        let issuer = line.expect("in time").expect("readable").expect("the provider says where it is");
+        Self { issuer, stdin, stdout_lines, child }
+    }
+
+    /// Changes people: `{"anna": {"groups": ["ops"], "sub": "1"}}`.
+    ///
+    /// # Panics
+    /// It has ended.
+    pub async fn set_users(&mut self, users: Value) {
+        self.stdin.write_all(format!("{users}\n").as_bytes()).await.expect("it listens");
+        assert_eq!(self.stdout_lines.next_line().await.expect("readable").as_deref(), Some("set"));
+    }
+
+    /// Ends it, as a provider that is down.
+    ///
+    /// # Panics
+    /// It cannot be ended.
+    pub async fn stop(mut self) {
+        self.child.kill().await.expect("killed");
+    }
+}
+
+/// Somebody at the provider, with cookies of their own there.
+pub struct UserAgent(Client);
+
+impl Default for UserAgent {
+    fn default() -> Self {
+        let client = Client::builder().cookie_store(true).redirect(Policy::none()).timeout(Duration::from_secs(20));
+        Self(client.build().expect("client"))
+    }
+}
+
+impl UserAgent {
+    /// Goes where a console sent to, says to be `name` if asked, and answers with where the provider sends back to.
+    ///
+    /// # Panics
+    /// The provider does not let the person on.
+    pub async fn log_in(&self, authorization_url: &str, name: &str) -> String {
+        self.follow_redirects(authorization_url, &[("name", name)]).await
+    }
+
+    /// The same, but refuses.
+    ///
+    /// # Panics
+    /// As [`Person::log_in`].
+    pub async fn deny(&self, authorization_url: &str) -> String {
+        self.follow_redirects(authorization_url, &[("deny", "yes")]).await
+    }
+
+    async fn follow_redirects(&self, authorization_url: &str, form: &[(&str, &str)]) -> String {
+        let mut url: Url = authorization_url.parse().expect("a url");
+        let provider_origin = url.origin();
+        for _ in 0..MAX_REDIRECTS {
+            let is_prompt = url.path().starts_with("/interaction/");
+            let request = if is_prompt { self.0.post(url.clone()).form(form) } else { self.0.get(url.clone()) };
+            let response = request.send().await.expect("the provider answers");
+            url = redirect_target(&url, response).await;
+            if url.origin() != provider_origin {
+                return url.to_string();
+            }
+        }
+        panic!("the provider goes round in circles");
+    }
+}
+
+async fn redirect_target(url: &Url, response: Response) -> Url {
+    let location = response.headers().get("location").map(|location| location.to_str().expect("text").to_owned());
+    match location {
+        Some(location) => url.join(&location).expect("a url"),
+        None => panic!("{url}: {} {}", response.status(), response.text().await.unwrap_or_default()),
+    }
+}

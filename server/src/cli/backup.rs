@@ -1,0 +1,230 @@
+//! `quorate backup` and `quorate restore`: what is left when the console's machine is gone. Invariant: a backup never holds the master key
+//! and never overwrites a file; a restore touches nothing before the copy was proven, and nothing that is there but by `--replace`;
+//! standard output carries the copy alone, so words go to standard error.
+
+use crate::{
+    serve::{self, StartError},
+    settings::Settings,
+};
+use clap::Args;
+use quorate_core::{
+    AfterRestore,
+    clock::{Clock, SystemClock},
+};
+use quorate_domain::{console_backup::ConsoleBackup, plural::pluralize, snapshots::SnapshotState};
+use quorate_store::{DATABASE_FILE, DatabaseBackup, KEY_FILE, MasterKey, StagedBackup};
+use std::{
+    fs::{self, File, OpenOptions},
+    io::{self, IsTerminal, Read, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+/// Standard input or output.
+const STDIO: &str = "-";
+
+/// Where a copy goes.
+#[derive(Args)]
+#[group(required = true, multiple = true)]
+pub(super) struct BackupArgs {
+    /// Write the backup to this new file, or - for standard output
+    #[arg(long, value_name = "FILE|-")]
+    to: Option<PathBuf>,
+    /// Write the backup to this backup storage, encrypted if the storage uses encryption
+    #[arg(long, value_name = "NAME")]
+    vault: Option<String>,
+}
+
+/// Where a copy comes from.
+#[derive(Args)]
+pub(super) struct RestoreArgs {
+    /// File written by `quorate backup`, or - for standard input
+    #[arg(long, value_name = "FILE|-")]
+    from: PathBuf,
+    /// Your copy of master.key, to be installed in the data directory [default: the existing key or --master-key]
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// Move the existing database to a subdirectory of the data directory
+    #[arg(long)]
+    replace: bool,
+    /// Accept a database without a backup checksum, such as the quorate.db of a stopped console
+    #[arg(long)]
+    unproven: bool,
+}
+
+impl BackupArgs {
+    pub(super) async fn run(self, settings: &Settings) -> Result<(), StartError> {
+        let database = settings.data_dir.join(DATABASE_FILE);
+        // Opening would make one, and a copy of that would look like a backup.
+        if !database.exists() {
+            return Err(refusal(format!(
+                "database {} not found; specify the console's --data-dir",
+                database.display()
+            )));
+        }
+        if self.to.as_deref() == Some(Path::new(STDIO)) && io::stdout().is_terminal() {
+            return Err(refusal(
+                "cannot write a binary backup to a terminal; redirect standard output or use --to FILE",
+            ));
+        }
+        let store = serve::open_unmigrated(settings).await?;
+        let console = serve::console(store, settings, Arc::new(SystemClock));
+        if let Some(target) = &self.to {
+            let copy = console.backups.copy_database().await?;
+            write_backup(&copy, target)?;
+            report_written(&copy, target);
+            // A database that cannot be written can be copied all the same.
+            if let Err(error) = console.backups.record_cli_backup(&copy, &display_name(target)).await {
+                eprintln!(
+                    "quorate: the backup was written but could not be recorded in the console: {}",
+                    serve::error_message(&error.into())
+                );
+            }
+        }
+        if let Some(vault) = &self.vault {
+            let backup = console.backups.back_up_console_by_cli(vault).await?;
+            report_stored(&backup, vault)?;
+        }
+        Ok(())
+    }
+}
+
+fn report_written(copy: &DatabaseBackup, target: &Path) {
+    let (bytes, sha256, schema) = (copy.bytes, &copy.sha256, copy.schema);
+    eprintln!("Backup written to {}: {bytes} bytes, SHA-256 {sha256}, schema {schema}.", display_name(target));
+    eprintln!(
+        "The backup does not include master.key, which is needed to decrypt its secrets. Keep both, in separate \
+     places."
+    );
+}
+
+fn report_stored(backup: &ConsoleBackup, vault: &str) -> Result<(), StartError> {
+    if backup.state != SnapshotState::Good {
+        return Err(refusal(format!("backup to storage {vault} failed: {}", backup.problem)));
+    }
+    let ConsoleBackup { name, bytes, sha256, .. } = backup;
+    eprintln!("Backup written to {name} in backup storage {vault}: {bytes} bytes, SHA-256 {sha256}.");
+    if backup.encrypted {
+        eprintln!(
+            "The backup is encrypted. Restoring it requires the storage's age identity, so keep a copy of the \
+         identity elsewhere."
+        );
+    }
+    Ok(())
+}
+
+fn display_name(target: &Path) -> String {
+    if target == Path::new(STDIO) { "standard output".to_owned() } else { target.display().to_string() }
+}
+
+/// Writes a copy where it is wanted; a file has its name only once it is whole and on the disk.
+fn write_backup(copy: &DatabaseBackup, target: &Path) -> Result<(), StartError> {
+    let write_error = |source| StartError::File { action: "writing", path: target.to_owned(), source };
+    let mut from = File::open(copy.path()).map_err(write_error)?;
+    if target == Path::new(STDIO) {
+        let mut out = io::stdout().lock();
+        return io::copy(&mut from, &mut out).and_then(|_| out.flush()).map_err(write_error);
+    }
+    let mut temp_path = target.as_os_str().to_owned();
+    temp_path.push(".part");
+    let temp_path = PathBuf::from(temp_path);
+    let written = write_temp_file(&mut from, &temp_path).and_then(|()| {
+        // A hard link never overwrites.
+        fs::hard_link(&temp_path, target)
+    });
+    let _ = fs::remove_file(&temp_path);
+    match written {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+            Err(refusal(format!("{} already exists; choose another file name", target.display())))
+        }
+        written => written.and_then(|()| sync_parent_dir(target)).map_err(write_error),
+    }
+}
+
+fn write_temp_file(from: &mut File, temp_path: &Path) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(temp_path)?;
+    io::copy(from, &mut file)?;
+    file.sync_all()
+}
+
+fn sync_parent_dir(target: &Path) -> io::Result<()> {
+    let folder = target.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    File::open(folder)?.sync_all()
+}
+
+impl RestoreArgs {
+    /// The caller holds the data directory's lock.
+    pub(super) async fn run(self, settings: &Settings) -> Result<(), StartError> {
+        let data_dir = settings.data_dir.clone();
+        let now = SystemClock.now();
+        let external_key = serve::key_file(settings);
+        let load_key = || match &self.key {
+            Some(path) => MasterKey::read(path),
+            None => MasterKey::load(&data_dir, external_key.as_deref()),
+        };
+        if self.key.is_none() && external_key.is_none() && !data_dir.join(KEY_FILE).exists() {
+            return Err(refusal("the backup's secrets are encrypted; pass your copy of master.key with --key FILE"));
+        }
+        // Before anything is read that may be long.
+        let master_key = load_key()?;
+        let staged = self.stage(&data_dir).await?;
+        let store = staged.open(master_key, now).await?;
+        let console = serve::console(store.clone(), settings, Arc::new(SystemClock));
+        let outcome = console.prepare_restored_database().await;
+        store.close().await;
+        let outcome =
+            outcome?.ok_or_else(|| refusal("the file is not marked as a console backup; use another backup"))?;
+        let (bytes, sha256) = (staged.bytes, staged.sha256.clone());
+        let key_to_install = load_key()?;
+        let replaced = staged.install(self.key.is_some().then_some(&key_to_install), self.replace, now)?;
+        println!("Restored {}: {bytes} bytes, SHA-256 {sha256}.", data_dir.join(DATABASE_FILE).display());
+        if let Some(previous) = replaced {
+            println!("The previous database was moved to {}.", previous.display());
+        }
+        print_next_steps(&outcome, &data_dir);
+        Ok(())
+    }
+
+    async fn stage(&self, data_dir: &Path) -> Result<StagedBackup, StartError> {
+        let (data_dir, from) = (data_dir.to_owned(), self.from.clone());
+        let (unproven, replace) = (self.unproven, self.replace);
+        let staged = tokio::task::spawn_blocking(move || {
+            let source: Box<dyn Read> = if from == Path::new(STDIO) {
+                Box::new(io::stdin().lock())
+            } else {
+                let file = File::open(&from);
+                Box::new(file.map_err(|source| StartError::File { action: "reading", path: from.clone(), source })?)
+            };
+            Ok(StagedBackup::read(&data_dir, source, unproven, replace)?)
+        });
+        staged.await.map_err(|error| StartError::System {
+            context: "cannot read the backup",
+            source: io::Error::other(error),
+        })?
+    }
+}
+
+fn print_next_steps(outcome: &AfterRestore, data_dir: &Path) {
+    let taken_at = outcome.backup_time.to_utc_text();
+    let release = if outcome.release.is_empty() { String::new() } else { format!(" by release {}", outcome.release) };
+    println!("The backup was taken at {taken_at}{release}. Later changes are not included:");
+    for (id, title) in &outcome.operations {
+        println!(
+            "- Operation {id} ({title}) was running and is now paused. Check its actual state, then retry it, roll \
+         it back or finish it manually."
+        );
+    }
+    if outcome.host_tasks > 0 {
+        println!("- Run or discard {} pending on hosts.", pluralize(outcome.host_tasks as u64, "task"));
+    }
+    println!(
+        "- Passwords, roles and API tokens are as of the backup. Revoke again any access that you revoked after it."
+    );
+    println!("- All sessions, invitations and one-time links are invalidated. Schedules resume at their next run.");
+    println!("Make sure that the old console is stopped, then run: quorate serve --data-dir {}", data_dir.display());
+}
+
+fn refusal(reason: impl Into<String>) -> StartError {
+    StartError::Refused(reason.into())
+}

@@ -1,0 +1,43 @@
+//! Bad days of the mirror that the hosts themselves download from: each leaves a choice, and no binary gets in place
+//! before its archive was right.
+
+use super::{
+    LabEnv, TIMEOUT,
+    mirror::{Fault, Mirror},
+};
+use quorate_testkit::app::text;
+use serde_json::{Value, json};
+
+/// Fails unless the operation rests with its choices and a reason that names the host and holds `words`; nothing of
+/// the archive may have been put in place.
+async fn assert_paused(env: &LabEnv, paused: &Value, expected: &str) {
+    assert_eq!(paused["summary"]["state"], "stuck", "{}", paused["summary"]);
+    let reason = text(&paused["summary"]["reason"]);
+    let host = &env.lab.hosts()[0];
+    assert!(reason.contains(&host.name) && reason.contains(expected), "“{expected}” is not in “{reason}”");
+    assert_eq!(paused["choices"], json!(["retry", "undo", "hand_over"]));
+    env.lab.exec(host, "! ls /usr/bin/etcd /usr/bin/etcdctl /usr/bin/etcdutl 2>/dev/null").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn corrupt_missing_or_truncated_archive_pauses_the_install_until_fixed() {
+    let env = LabEnv::new(1).await;
+    let faults =
+        [(Fault::WrongContent, "checksum"), (Fault::NotFound, "404"), (Fault::Truncated, "transfer closed with")];
+    let mirror = Mirror::start(&env.lab, faults[0].0).await;
+    let mut params = env.install_params("demo");
+    params["download_url"] = json!(mirror.url());
+    let operation = env.app.start_operation("install_cluster", params).await;
+    let paused = env.app.wait_idle(&operation, TIMEOUT).await;
+    assert_paused(&env, &paused, faults[0].1).await;
+    for (fault, expected) in &faults[1..] {
+        mirror.set_fault(*fault);
+        env.app.post(&format!("/operations/{operation}/retry"), json!({})).await;
+        let paused = env.app.wait_idle(&operation, TIMEOUT).await;
+        assert_paused(&env, &paused, expected).await;
+    }
+    mirror.set_fault(Fault::None);
+    env.app.post(&format!("/operations/{operation}/retry"), json!({})).await;
+    env.app.wait_done(&operation, TIMEOUT).await;
+    env.assert_installed().await;
+}

@@ -1,0 +1,167 @@
+//! Bad input and bad days of an install: failed checks that say what to do, and failures that leave a choice.
+
+use super::{LabEnv, TIMEOUT};
+use quorate_testkit::app::text;
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+
+/// The failed checks of a plan: (name, subject, answer).
+async fn failed_checks(env: &LabEnv, params: &Value) -> Vec<(String, String)> {
+    let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
+    let failed: Vec<&Value> =
+        plan["checks"].as_array().expect("checks").iter().filter(|c| c["verdict"] == "fail").collect();
+    for check in &failed {
+        assert!(!text(&check["advice"]).is_empty(), "{check} says what to do");
+    }
+    // What fails a check cannot be started either.
+    if !failed.is_empty() {
+        let start = json!({"kind": "install_cluster", "params": plan["params"], "digest": plan["digest"]});
+        let (status, problem) = env.app.request(Method::POST, "/operations", Some(start)).await;
+        assert_eq!(status, StatusCode::CONFLICT, "{problem}");
+    }
+    failed.iter().map(|c| (text(&c["name"]), text(&c["subject"]))).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unmet_host_requirements_fail_the_install_checks() {
+    let env = LabEnv::new(1).await;
+    let host = env.lab.hosts()[0].clone();
+    let params = env.install_params("demo");
+    assert_eq!(failed_checks(&env, &params).await, []);
+    let cases: [(&str, &str, &str); 6] = [
+        ("data_dir", "mkdir -p /var/lib/etcd/member/wal", "rm -rf /var/lib/etcd"),
+        (
+            "data_free",
+            "mkdir -p /var/lib/etcd && mount -t tmpfs -o size=10m none /var/lib/etcd",
+            "umount /var/lib/etcd",
+        ),
+        (
+            "arch",
+            "printf '#!/bin/sh\\n[ \"$1\" = -m ] && echo riscv64 || exec /bin/uname \"$@\"\\n' >/usr/local/bin/uname; chmod 755 /usr/local/bin/uname",
+            "rm /usr/local/bin/uname",
+        ),
+        (
+            "selinux",
+            "printf '#!/bin/sh\\necho Enforcing\\n' >/usr/local/bin/getenforce; chmod 755 /usr/local/bin/getenforce",
+            "rm /usr/local/bin/getenforce",
+        ),
+        // A socket unit is started once it listens, which a service of type simple is not.
+        (
+            "port_2379",
+            "systemd-run --quiet --unit=squatter --socket-property=ListenStream=2379 /bin/cat",
+            "systemctl stop squatter.socket",
+        ),
+        // This directory is what tells that systemd is in charge (sd_booted); systemd itself reads it at reloads only.
+        (
+            "systemd",
+            "mv /run/systemd/system /run/systemd/system.away",
+            "mv /run/systemd/system.away /run/systemd/system",
+        ),
+    ];
+    for (name, break_script, repair_script) in cases {
+        env.lab.exec(&host, break_script).await;
+        assert_eq!(failed_checks(&env, &params).await, [(name.to_owned(), host.name.clone())]);
+        env.lab.exec(&host, repair_script).await;
+    }
+    assert_eq!(failed_checks(&env, &params).await, [], "all mended");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocked_peer_port_is_detected_in_both_directions() {
+    let env = LabEnv::new(2).await;
+    let hosts = env.lab.hosts();
+    env.lab.partition(&hosts[0], &[&hosts[1]]).await;
+    let mut failed = failed_checks(&env, &env.install_params("demo")).await;
+    failed.sort();
+    let pair = |a: usize, b: usize| ("peer_port".to_owned(), format!("{} → {}", hosts[a].name, hosts[b].name));
+    let mut expected = vec![pair(0, 1), pair(1, 0)];
+    expected.sort();
+    assert_eq!(failed, expected);
+    env.lab.heal(&hosts[0]).await;
+    assert_eq!(failed_checks(&env, &env.install_params("demo")).await, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unavailable_version_fails_the_release_check() {
+    let env = LabEnv::new(1).await;
+    let mut params = env.install_params("demo");
+    params["version"] = json!("3.5.99");
+    assert_eq!(failed_checks(&env, &params).await, [("release".to_owned(), String::new())]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_install_parameters_are_reported_per_field() {
+    let env = LabEnv::new(1).await;
+    let host = &env.host_ids[0];
+    for (change, field) in [
+        (json!({"name": "a b"}), "name"),
+        (json!({"name": "$(reboot)"}), "name"),
+        (json!({"name": "x".repeat(300)}), "name"),
+        (json!({"members": [{"host": host}, {"host": host}]}), "members"),
+        (json!({"members": [{"host": "h-nobody"}]}), "members.0.host"),
+        (json!({"members": [{"host": host, "name": "twin"}, {"host": "h-nobody", "name": "twin"}]}), "members"),
+        (json!({"data_dir": "/etc"}), "data_dir"),
+        (json!({"peer_port": 2379}), "peer_port"),
+        (json!({"version": "3.4.23"}), "version"),
+        (json!({"download_url": "file:///etc"}), "download_url"),
+        (json!({"unknown": 1}), "params"),
+    ] {
+        let mut params = env.install_params("demo");
+        for (key, value) in change.as_object().expect("changes") {
+            params[key] = value.clone();
+        }
+        let body = json!({"kind": "install_cluster", "params": params});
+        let (status, problem) = env.app.request(Method::POST, "/plans", Some(body)).await;
+        assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
+        assert_eq!(problem["fields"][0]["field"], field, "{problem}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_one_of_two_concurrent_install_starts_succeeds() {
+    let env = LabEnv::new(1).await;
+    let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": env.install_params("demo")})).await;
+    let start = json!({"kind": "install_cluster", "params": plan["params"], "digest": plan["digest"]});
+    let send_start = || env.app.request(Method::POST, "/operations", Some(start.clone()));
+    let ((first, first_body), (second, second_body)) = tokio::join!(send_start(), send_start());
+    let mut statuses = [first, second];
+    statuses.sort();
+    assert_eq!(statuses, [StatusCode::ACCEPTED, StatusCode::CONFLICT], "{first_body} {second_body}");
+    let winner = if first == StatusCode::ACCEPTED { first_body } else { second_body };
+    env.app.wait_done(&text(&winner["operation"]), TIMEOUT).await;
+    env.assert_installed().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn install_does_not_start_if_host_facts_changed_after_the_review() {
+    let env = LabEnv::new(1).await;
+    let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": env.install_params("demo")})).await;
+    env.lab.exec(&env.lab.hosts()[0], "mkdir -p /etc/etcd; echo 'name: other' >/etc/etcd/etcd.conf").await;
+    let start = json!({"kind": "install_cluster", "params": plan["params"], "digest": plan["digest"]});
+    let (status, response) = env.app.request(Method::POST, "/operations", Some(start)).await;
+    assert_eq!(status, StatusCode::CONFLICT, "{response}");
+    let new_plan = if response["plan"].is_object() { &response["plan"] } else { &response };
+    assert_ne!(new_plan["digest"], plan["digest"], "the new plan is shown: {response}");
+    assert_eq!(env.app.get("/operations").await.as_array().map(Vec::len), Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_disk_pauses_the_install_and_retry_finishes_it() {
+    let env = LabEnv::new(1).await;
+    let host = &env.lab.hosts()[0];
+    // Room enough for the check of /usr/bin, none where the archive is put.
+    env.lab
+        .exec(
+            host,
+            "mkdir -p /var/lib/quorate-host/releases && mount -t tmpfs -o size=1m none /var/lib/quorate-host/releases",
+        )
+        .await;
+    let operation = env.app.start_operation("install_cluster", env.install_params("demo")).await;
+    let paused = env.app.wait_idle(&operation, TIMEOUT).await;
+    assert_eq!(paused["summary"]["state"], "stuck", "{}", paused["summary"]);
+    assert!(text(&paused["summary"]["reason"]).contains(&host.name), "{}", paused["summary"]["reason"]);
+    env.lab.exec(host, "umount /var/lib/quorate-host/releases").await;
+    env.app.post(&format!("/operations/{operation}/retry"), json!({})).await;
+    env.app.wait_done(&operation, TIMEOUT).await;
+    env.assert_installed().await;
+}

@@ -1,0 +1,72 @@
+//! Snapshots that somebody brings, held against the etcd that is installed.
+
+use super::{TIMEOUT, cluster::LabCluster};
+use quorate_testkit::{app::text, until::until_some};
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+
+/// What etcd notes of its cluster, key and value.
+const VERSION_RECORD: &[u8] = b"clusterVersion3.5.0";
+
+impl LabCluster {
+    /// A snapshot that names the etcd it is of, as it lies in the vault.
+    async fn snapshot_with_version(&self) -> Vec<u8> {
+        let app = &self.env.app;
+        until_some(TIMEOUT, "a snapshot that names its etcd", async || {
+            let started = app.post(&format!("/clusters/{}/snapshots", self.id), json!({})).await;
+            let path = format!("/snapshots/{}", text(&started["id"]));
+            let good = until_some(TIMEOUT, "it is good", async || {
+                Some(app.get(&path).await).filter(|row| row["state"] == "good")
+            })
+            .await;
+            let bytes = std::fs::read(app.data_dir().join("vault").join(text(&good["name"]))).expect("the file");
+            bytes.windows(VERSION_RECORD.len()).any(|window| window == VERSION_RECORD).then_some(bytes)
+        })
+        .await
+    }
+
+    /// Brings a file of the cluster.
+    async fn upload_snapshot(&self, bytes: Vec<u8>) -> Value {
+        let app = &self.env.app;
+        let url = app.url(&format!("/api/v1/snapshots?cluster={}", self.id));
+        let response =
+            reqwest::Client::new().post(url).bearer_auth(app.token()).body(bytes).send().await.expect("an answer");
+        assert_eq!(response.status(), StatusCode::CREATED);
+        response.json().await.expect("a snapshot")
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_rejects_a_snapshot_newer_than_the_installed_etcd() {
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    let mut newer = cluster.snapshot_with_version().await;
+    // As 3.6 writes it; without etcd's digest, which would be another.
+    newer.truncate(newer.len() - 32);
+    while let Some(offset) = newer.windows(VERSION_RECORD.len()).position(|window| window == VERSION_RECORD) {
+        newer[offset + VERSION_RECORD.len() - 5..][..5].copy_from_slice(b"3.6.0");
+    }
+    let uploaded = cluster.upload_snapshot(newer).await;
+    assert_eq!((&uploaded["version"], &uploaded["cluster"]), (&json!("3.6.0"), &json!(cluster.id)));
+
+    let expected = "snapshot is from etcd 3.6; target version is 3.5.";
+    let params = json!({"cluster": cluster.id, "snapshot": uploaded["id"]});
+    let plan = cluster.plan("restore_in_place", params).await;
+    let checks = plan["checks"].as_array().expect("checks");
+    let version = checks.iter().find(|check| check["name"] == "version").expect("a check of the version");
+    assert!(version["verdict"] == "fail" && text(&version["answer"]).starts_with(expected), "{version}");
+    let body = json!({
+        "kind": "restore_in_place",
+        "params": plan["params"],
+        "digest": plan["digest"],
+        "confirm": plan["confirm"],
+    });
+    let (status, problem) = cluster.env.app.request(Method::POST, "/operations", Some(body)).await;
+    assert_eq!(status, StatusCode::CONFLICT, "{problem}");
+
+    // A rescue offers it, and says why it is no way.
+    let survivors = cluster.env.app.get(&format!("/clusters/{}/survivors", cluster.id)).await;
+    let options = survivors["ways"].as_array().expect("ways");
+    let option = |id: &Value| options.iter().find(|option| option["way"]["snapshot"] == *id).expect("a way");
+    assert!(text(&option(&uploaded["id"])["refused"]).starts_with(expected), "{survivors}");
+    assert!(options.iter().any(|option| option["way"]["from"] == "snapshot" && option["refused"] == ""), "{survivors}");
+}
