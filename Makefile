@@ -8,14 +8,16 @@ DATA ?= data
 LISTEN ?= 127.0.0.1:3000
 # Runs only the tests whose name contains this text.
 export FILTER
+# Runs one part of `make soak`, such as 1/4.
+export SHARD
 # How many hosts `make lab-up` raises.
 HOSTS ?= 3
 LAB := $(shell [ "$$(id -u)" = 0 ] || echo sudo -n) env LAB_DIR=$(or $(LAB_DIR),/var/lib/quorate-lab) end2end/lab/lab.sh
 
-.PHONY: help run demo demo-down test check test-unit soak bench build dist lint audit lab-up lab-down clean
+.PHONY: help run demo demo-down test check test-unit soak soak-install bench build dist lint audit lab-up lab-down clean
 
 help: ## List the targets
-	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
+	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
 
 run: build ## Build and start a console on LISTEN (default 127.0.0.1:3000) with its data in DATA (default ./data)
 	exec target/debug/quorate serve --data-dir $(DATA) --listen $(LISTEN)
@@ -35,8 +37,11 @@ check: ## Check formatting, lint, and run the tests that need no hosts
 test-unit: ## Run the tests that need neither hosts nor root
 	exec end2end/setup/test.sh test-unit "$$FILTER"
 
-soak: ## Run the long tests (FILTER=restore selects one area)
+soak: ## Run the long tests (FILTER=restore selects one area, SHARD=1/4 one of four parts)
 	exec end2end/setup/test.sh soak "$$FILTER"
+
+soak-install: ## Test `cargo install --git` on the last commit
+	exec end2end/setup/test.sh soak-install
 
 bench: ## Run all benchmarks, or one with BENCH=name, and save the results in target/bench
 	exec end2end/bench/bench.sh $(BENCH)

@@ -5,7 +5,9 @@ const size = { desktop: { width: 1440, height: 900 }, phone: { width: 390, heigh
 
 /** Selects `only` tests: the `long` ones for `make soak`, the others for `make test`, and both when Playwright is started by hand. */
 function suite(long: RegExp, only = /./): { grep: RegExp; grepInvert?: RegExp } {
-  if (process.env.SUITE === "soak") return { grep: new RegExp(`(?=.*${long.source})(?=.*${only.source})`) };
+  const both = (tag: RegExp) => new RegExp(`(?=.*${tag.source})(?=.*${only.source})`);
+  if (process.env.SUITE === "install") return { grep: both(/@soak-install/) };
+  if (process.env.SUITE === "soak") return { grep: both(long), grepInvert: /@soak-install/ };
   return { grep: only, grepInvert: process.env.SUITE === "default" ? long : undefined };
 }
 

@@ -10,5 +10,5 @@ toolchain=$(end2end/setup/toolchain.sh)
 revision=$(git rev-parse HEAD)
 unset RUSTC_WORKSPACE_WRAPPER CARGO_BUILD_BUILD_DIR
 cd /
-cargo ${toolchain:+"$toolchain"} install --git "file://$TOP" --rev "$revision" quorate --locked --root "$root" --target-dir "$root/target" >&2
+RUSTFLAGS="--cfg erase_components" cargo ${toolchain:+"$toolchain"} install --git "file://$TOP" --rev "$revision" quorate --locked --root "$root" --target-dir "$root/target" >&2
 echo "$root/bin/quorate"

@@ -1,9 +1,12 @@
 #!/bin/bash
-# test.sh test|check|test-unit|soak [FILTER] - the make targets that run tests. Installs what they need. See docs/testing.md.
+# test.sh test|check|test-unit|soak|soak-install [FILTER] - the make targets that run tests. Installs what they need. See docs/testing.md.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . end2end/setup/phases.sh
 RUN=${1:-test} FILTER=${2:-}
+SHARD=${SHARD:-}
+[[ -z $SHARD ]] || { [[ $SHARD =~ ^([1-9][0-9]*)/([1-9][0-9]*)$ ]] && ((BASH_REMATCH[1] <= BASH_REMATCH[2])); } ||
+  die "invalid SHARD '$SHARD'; use PART/TOTAL, such as 1/4"
 OWNER="the tests of $TOP"
 HOSTS=${HOSTS:-9} # three tests of three hosts at a time
 
@@ -24,8 +27,8 @@ lint() {
 }
 
 # A filter may match only Rust tests or only browser tests. The closing report fails if it matches neither.
-rust_tests() { cargo nextest run --profile "$1" --no-tests=pass ${FILTER:+"$FILTER"}; }
-browser_tests() { cd end2end && SUITE=$1 npx --no-install playwright test --pass-with-no-tests ${FILTER:+--grep "$FILTER"}; }
+rust_tests() { cargo nextest run --profile "$1" --no-tests=pass ${SHARD:+--partition "slice:$SHARD"} ${FILTER:+"$FILTER"}; }
+browser_tests() { cd end2end && SUITE=$1 npx --no-install playwright test --pass-with-no-tests ${SHARD:+--shard "$SHARD"} ${FILTER:+--grep "$FILTER"}; }
 
 # Members that the Rust tests left running would keep calling their former peers, whose addresses the browser tests reuse.
 browser_hosts() {
@@ -64,5 +67,16 @@ case $RUN in
     phase "Rust tests" rust_tests "$suite"
     phase "fresh hosts" browser_hosts
     phase "browser tests" browser_tests "$suite" ;;
+  soak-install)
+    need_root "make $RUN" ""
+    only_one "$RUN"
+    lab_is_free_for "$OWNER"
+    start_run
+    phase "test tools" tools lab headless
+    phase "packaging tools" packaging_tools
+    phase "build and clippy" end2end/setup/build.sh tests
+    phase "cargo install" end2end/setup/git-install.sh
+    phase "fresh hosts" browser_hosts
+    phase "browser tests" browser_tests install ;;
   *) die "test.sh: unknown target $RUN" ;;
 esac

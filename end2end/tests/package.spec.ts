@@ -135,7 +135,7 @@ test("the .deb runs a console that installs a cluster, and upgrade and removal k
   expect(sh("journalctl --unit quorate --no-pager --output cat | grep 'panicked at' || true")).toBe("");
 });
 
-test("cargo install --git produces a complete console @soak", async ({ page, wipedHosts, expectedTrouble }) => {
+test("cargo install --git produces a complete console @soak-install", async ({ page, wipedHosts, expectedTrouble }) => {
   test.setTimeout(3 * 3_600_000); // includes a release build
   expectedTrouble.push(...refusal(401, "/rpc/"), ...refusal(403, "/rpc/"));
   const binary = run(`${TOP}end2end/setup/git-install.sh`).trim();
